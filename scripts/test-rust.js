@@ -1,7 +1,7 @@
 'use strict';
 
 // Runs the Rust tests for the addon's crates. The unoptimized build compiles quickly but simulates
-// several times slower, so it only runs a few seeds.
+// several times slower, so it only runs a few seeds, and the long tests are marked `#[ignore]`.
 //
 //   npm run test:rust                             unoptimized: all but the long tests, and 8 seeds
 //   npm run test:simulation                       optimized: the long tests, and 50 seeds
@@ -17,11 +17,8 @@ const { parseArgs } = require('node:util');
 
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 
-const CRATES = ['imqueue-membership', 'imqueue-udp', 'imqueue-transport'];
 const OPTIMIZED_BUILD = ['--profile', 'simulation', '--package', 'imqueue-transport', '--lib'];
 
-/** Each of these tests runs the simulation several times. */
-const LONG_TESTS = ['simulation::regressions::', 'simulation::a_seed_repeats_exactly'];
 const PLANTED_BUGS = 'simulation::planted::';
 const SEEDS_TEST = 'simulation::random_seeds';
 
@@ -45,19 +42,14 @@ if (positionals.length > 1 || !/^\d+(-\d+)?$/.test(seeds ?? '1')) {
 if (values.quick) {
     // Some tests compare the Redis model with a real server.
     ensureRedis();
-    cargoTest(
-        CRATES.flatMap(name => ['--package', name]),
-        [...LONG_TESTS, PLANTED_BUGS].flatMap(name => ['--skip', name]),
-        seeds,
-    );
+    cargoTest([], [], seeds);
 } else if (values.planted) {
-    cargoTest(OPTIMIZED_BUILD, [PLANTED_BUGS]);
+    cargoTest(OPTIMIZED_BUILD, ['--ignored', PLANTED_BUGS]);
+} else if (seeds) {
+    cargoTest(OPTIMIZED_BUILD, [SEEDS_TEST, '--nocapture'], seeds);
 } else {
-    cargoTest(
-        OPTIMIZED_BUILD,
-        seeds ? [SEEDS_TEST, '--nocapture'] : [SEEDS_TEST, ...LONG_TESTS],
-        seeds ?? '1-50',
-    );
+    cargoTest(OPTIMIZED_BUILD, [SEEDS_TEST], '1-50');
+    cargoTest(OPTIMIZED_BUILD, ['--ignored', '--skip', PLANTED_BUGS]);
 }
 
 /** If `range` is omitted, the simulation runs its default seeds. */
@@ -76,5 +68,5 @@ function cargoTest(buildArgs, testArgs, range) {
     if (error) {
         console.error(`Cannot run cargo: ${error.message}`);
     }
-    process.exitCode = status ?? 1;
+    process.exitCode ||= status ?? 1;
 }

@@ -160,6 +160,7 @@ fn random_seeds_keep_the_promise() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn a_seed_repeats_exactly() {
     let digest = |seed| run::run(Scenario::random(seed)).digest;
     for seed in 1..=8 {

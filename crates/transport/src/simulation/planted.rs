@@ -52,6 +52,7 @@ fn with_overlaps(scenario: Scenario) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_a_call_repeated_by_a_short_partition() {
     let scenario = with_fault(
         Fault::CutLink(CLIENT, BROKERS[0], Direction::Both, seconds(8)),
@@ -61,6 +62,7 @@ fn detects_a_call_repeated_by_a_short_partition() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_a_dead_letter_with_too_few_failures() {
     let one_count_for_all = Bug::Script(" .. redis.sha1hex(packet)\n", "\n");
     let scenario = with_fault(Fault::Poison(Death::Killed), 3);
@@ -68,6 +70,7 @@ fn detects_a_dead_letter_with_too_few_failures() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_a_failed_job_that_is_dropped_or_retried_too_often() {
     let scenario = Scenario {
         special_calls: vec![Work::Fails(1), Work::Fails(MAX_FAILURES)],
@@ -79,18 +82,21 @@ fn detects_a_failed_job_that_is_dropped_or_retried_too_often() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_a_lost_inner_call_with_overlapping_faults() {
     let scenario = with_overlaps(with_fault(Fault::SlowBroker(BROKERS[0], seconds(10)), 1));
     expect_violation(scenario, Bug::DropsInnerCalls, "InnerCall");
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_a_needless_rejection_with_overlapping_faults() {
     let scenario = with_overlaps(with_fault(Fault::FullBroker(BROKERS[0], seconds(5)), 1));
     expect_violation(scenario, Bug::Rejects(seconds(4)), "was rejected, although");
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_a_late_call_with_overlapping_faults() {
     let mut scenario = with_overlaps(with_fault(
         Fault::CutLink(CLIENT, BROKERS[0], Direction::Both, seconds(60)),
@@ -106,6 +112,7 @@ fn detects_a_late_call_with_overlapping_faults() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_an_unrelated_loss_in_the_default_mode() {
     let scenario = Scenario {
         at_least_once: false,
@@ -119,12 +126,14 @@ fn detects_an_unrelated_loss_in_the_default_mode() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_an_unexplained_duplicate_with_at_least_once() {
     let scenario = with_fault(Fault::FullBroker(BROKERS[0], seconds(5)), 1);
     expect_violation(scenario, Bug::SendsTwice(seconds(4)), "has run 2 times");
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_a_reply_lost_by_an_unanswered_pop() {
     let deletes_replies = Bug::Script(
         "local outcome = 0\n",
@@ -135,6 +144,7 @@ fn detects_a_reply_lost_by_an_unanswered_pop() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_messages_left_in_the_outbox() {
     expect_violation(
         Scenario::recommended(1),
@@ -144,18 +154,21 @@ fn detects_messages_left_in_the_outbox() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_a_resolved_job_that_a_full_outbox_drops() {
     let scenario = Scenario::overflowing(|broker| Fault::FullBroker(broker, seconds(10)));
     expect_violation(scenario, Bug::ResolvesEarly, "its send() had resolved");
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_room_that_is_never_given_back() {
     let scenario = Scenario::overflowing(|broker| Fault::FullBroker(broker, seconds(10)));
     expect_violation(scenario, Bug::LeaksRoom, "against its allowance");
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_a_scheduled_job_duplicated_by_a_clean_restart() {
     let restart = |broker| {
         (
@@ -172,6 +185,7 @@ fn detects_a_scheduled_job_duplicated_by_a_clean_restart() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_events_reordered_by_a_slow_broker() {
     let slowdown = |broker| (Fault::SlowBroker(broker, seconds(2)), seconds(1));
     let scenario = Scenario {
@@ -183,6 +197,7 @@ fn detects_events_reordered_by_a_slow_broker() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_stranded_messages_that_are_not_moved_or_not_removed() {
     let scenario = with_fault(
         Fault::MissBroker(&SERVICES, BROKERS[0], MissCause::Undiscovered, seconds(15)),
@@ -194,6 +209,7 @@ fn detects_stranded_messages_that_are_not_moved_or_not_removed() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation -- --planted`"]
 fn detects_cleared_messages_that_come_back() {
     let fault = Fault::RestartBroker(BROKERS[0], Data::All, seconds(1));
     let scenario = Scenario {

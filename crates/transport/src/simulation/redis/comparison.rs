@@ -1,6 +1,7 @@
 //! Sends the same commands to the model and a real Redis, and checks that their replies match.
 //!
-//! Uses the `redis-server` on the PATH, or the binary specified by `REDIS_SERVER`.
+//! Uses the binary specified by `REDIS_SERVER`, the `redis-server` on the PATH, or else the one that
+//! `npm test` has unpacked.
 
 use std::cell::RefCell;
 use std::io::{Read, Write};
@@ -60,8 +61,11 @@ impl Fixture {
             .unwrap()
             .port();
         let program = env::var("REDIS_SERVER").unwrap_or("redis-server".into());
+        let unpacked = concat!(env!("CARGO_MANIFEST_DIR"), "/../../.cache/redis/bin");
+        let path = env::var("PATH").unwrap_or_default();
         let mut start = Command::new(&program);
         start
+            .env("PATH", format!("{path}:{unpacked}"))
             .args([
                 "--port",
                 &port.to_string(),

@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn rollout_with_long_handlers_does_not_delay_quick_calls() {
     Case {
         calls: calls(12, 30),
@@ -14,6 +15,7 @@ fn rollout_with_long_handlers_does_not_delay_quick_calls() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn repeated_broker_partitions_do_not_count_as_failures() {
     let faults = vec![(Fault::CutBroker(BROKERS[0], seconds(8)), seconds(9)); 2];
     Case {
@@ -26,6 +28,7 @@ fn repeated_broker_partitions_do_not_count_as_failures() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn hung_calls_become_dead_letters_despite_rollouts() {
     Case {
         calls: vec![Work::Hangs; 2],
@@ -39,6 +42,7 @@ fn hung_calls_become_dead_letters_despite_rollouts() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn long_calls_survive_broker_and_service_rollouts() {
     let drains = BROKERS.map(|broker| (Fault::Drain(broker), seconds(3)));
     let faults = [drains.into(), rollouts(1)].concat();
@@ -52,6 +56,7 @@ fn long_calls_survive_broker_and_service_rollouts() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn broker_rollout_does_not_repeat_running_calls() {
     let faults = BROKERS
         .map(|broker| (Fault::Drain(broker), seconds(3)))
@@ -66,6 +71,7 @@ fn broker_rollout_does_not_repeat_running_calls() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn clean_restarts_never_create_dead_letters() {
     let kills = vec![(Fault::RolloutWithKill(seconds(7)), seconds(3)); 4];
     Case {
@@ -78,6 +84,7 @@ fn clean_restarts_never_create_dead_letters() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn repeated_crashes_do_not_delay_new_calls() {
     let crashes = |pause| SERVICES.into_iter().zip([Duration::ZERO, pause]);
     let faults = crashes(seconds(8))
@@ -93,6 +100,7 @@ fn repeated_crashes_do_not_delay_new_calls() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn only_the_poison_message_becomes_a_dead_letter() {
     for death in [
         Death::Killed,
@@ -112,6 +120,7 @@ fn only_the_poison_message_becomes_a_dead_letter() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn clock_skew_does_not_take_leases_from_live_consumers() {
     let faults = vec![(Fault::ClockSkew(SERVICES[0], 600_000), seconds(1))];
     Case {
@@ -124,6 +133,7 @@ fn clock_skew_does_not_take_leases_from_live_consumers() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn leases_survive_when_the_lease_connection_is_refused() {
     let faults = vec![(Fault::MaxClients(BROKERS[0], seconds(20)), seconds(1))];
     Case {
@@ -136,6 +146,7 @@ fn leases_survive_when_the_lease_connection_is_refused() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn blocked_event_loop_requeues_unstarted_messages() {
     let faults = vec![(Fault::BlockEventLoop(seconds(60)), seconds(1))];
     Case {
@@ -152,6 +163,7 @@ fn blocked_event_loop_requeues_unstarted_messages() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn crash_recovery_works_under_the_core_acl() {
     Case {
         calls: calls(5, 10),
@@ -165,6 +177,7 @@ fn crash_recovery_works_under_the_core_acl() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn lost_lease_is_logged() {
     for fault in [
         Fault::RestartBroker(BROKERS[0], Data::Nothing, ms(500)),
@@ -181,6 +194,7 @@ fn lost_lease_is_logged() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn unanswered_pop_is_recovered_before_its_lease_expires() {
     Case {
         faults: vec![(Fault::SwallowReplies(BROKERS[0], ":reader:"), seconds(1))],
@@ -190,6 +204,7 @@ fn unanswered_pop_is_recovered_before_its_lease_expires() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn crash_recovery_handles_multiple_pages_of_leases() {
     Case {
         calls: calls(150, 10),
@@ -202,6 +217,7 @@ fn crash_recovery_handles_multiple_pages_of_leases() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn unanswered_pop_is_logged_in_the_default_mode() {
     Case {
         faults: vec![(Fault::SwallowReplies(BROKERS[0], ":reader:"), seconds(70))],
@@ -213,6 +229,7 @@ fn unanswered_pop_is_logged_in_the_default_mode() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn drain_and_rollout_do_not_log_unanswered_pops() {
     Case {
         faults: [vec![(Fault::Drain(BROKERS[0]), seconds(3))], rollouts(1)].concat(),

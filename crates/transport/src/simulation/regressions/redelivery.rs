@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn calls_survive_losing_a_broker_and_a_service_together() {
     for downtime in [seconds(2), seconds(60)] {
         let fault = Fault::LoseHost(SERVICES[0], BROKERS[0], Data::Nothing, downtime);
@@ -17,6 +18,7 @@ fn calls_survive_losing_a_broker_and_a_service_together() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn rerouted_reply_survives_the_loss_of_its_new_broker() {
     for service in SERVICES {
         let faults = vec![
@@ -38,6 +40,7 @@ fn rerouted_reply_survives_the_loss_of_its_new_broker() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn queued_calls_survive_a_crash_after_a_drain() {
     let crash = Fault::RestartBroker(BROKERS[1], Data::Nothing, seconds(30));
     Case {
@@ -50,6 +53,7 @@ fn queued_calls_survive_a_crash_after_a_drain() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn broker_rollout_does_not_resend_queued_calls() {
     Case {
         faults: BROKERS
@@ -63,6 +67,7 @@ fn broker_rollout_does_not_resend_queued_calls() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn cleanup_keeps_replies_if_another_broker_sees_the_client() {
     let settings: [fn(&mut Scenario); 2] = [|_| {}, |scenario| scenario.at_least_once = false];
     for adjust in settings {
@@ -78,6 +83,7 @@ fn cleanup_keeps_replies_if_another_broker_sees_the_client() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn calls_are_resent_after_cleanup_deletes_their_replies() {
     Case {
         calls: calls(18, 3),
@@ -92,6 +98,7 @@ fn calls_are_resent_after_cleanup_deletes_their_replies() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn in_flight_calls_survive_repeated_power_losses() {
     let faults = vec![
         (
@@ -108,6 +115,7 @@ fn in_flight_calls_survive_repeated_power_losses() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn partition_under_ten_seconds_does_not_resend_running_calls() {
     let duration = ms(9900);
     for fault in [
@@ -126,6 +134,7 @@ fn partition_under_ten_seconds_does_not_resend_running_calls() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn calls_are_resent_if_the_reply_connection_is_refused() {
     let faults = vec![(
         Fault::RefuseReplyReader(BROKERS[0], seconds(50)),
@@ -143,6 +152,7 @@ fn calls_are_resent_if_the_reply_connection_is_refused() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn drain_does_not_strand_replies_on_an_unreachable_broker() {
     let cut = Fault::CutLink(CLIENT, BROKERS[0], Direction::Both, seconds(150));
     Case {
@@ -155,6 +165,7 @@ fn drain_does_not_strand_replies_on_an_unreachable_broker() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn suspended_client_resends_calls_after_cleanup() {
     Case {
         calls: calls(30, 5),
@@ -166,6 +177,7 @@ fn suspended_client_resends_calls_after_cleanup() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn frozen_client_with_open_connections_does_not_resend_calls() {
     Case {
         calls: calls(18, 60),
@@ -177,6 +189,7 @@ fn frozen_client_with_open_connections_does_not_resend_calls() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn timed_out_call_leaves_the_outbox_while_still_queued() {
     Case {
         adjust: Some(|scenario| (scenario.backlog, scenario.call_timeout) = (30, Some(seconds(3)))),
@@ -186,6 +199,7 @@ fn timed_out_call_leaves_the_outbox_while_still_queued() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn scheduled_jobs_survive_restarts_with_and_without_data() {
     for data in [Data::All, Data::Nothing] {
         let restart = |broker| (Fault::RestartBroker(broker, data, seconds(2)), seconds(3));
@@ -199,6 +213,7 @@ fn scheduled_jobs_survive_restarts_with_and_without_data() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn drain_does_not_strand_messages_on_a_partially_reachable_broker() {
     for (hosts, miss) in [
         (&SERVICES[..], MissCause::Undiscovered),
@@ -218,6 +233,7 @@ fn drain_does_not_strand_messages_on_a_partially_reachable_broker() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn busy_blocked_or_restarting_services_still_count_as_readers() {
     Case {
         faults: [
@@ -233,6 +249,7 @@ fn busy_blocked_or_restarting_services_still_count_as_readers() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn drained_scheduled_messages_run_once_if_their_new_broker_restarts() {
     for data in [Data::All, Data::Nothing] {
         Case {
@@ -251,6 +268,7 @@ fn drained_scheduled_messages_run_once_if_their_new_broker_restarts() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn cleared_messages_stay_deleted_through_a_restart_and_a_drain() {
     let adjustments: [fn(&mut Scenario); 2] = [
         |scenario| scenario.cleared_by = Some(CLIENT),
@@ -273,6 +291,7 @@ fn cleared_messages_stay_deleted_through_a_restart_and_a_drain() {
 }
 
 #[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn small_outbox_keeps_its_resolved_jobs_while_every_broker_fails() {
     let outages: [fn(&'static str) -> Fault; 4] = [
         |broker| Fault::RestartBroker(broker, Data::All, seconds(45)),
