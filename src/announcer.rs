@@ -11,7 +11,7 @@ use napi::bindgen_prelude::{FnArgs, Function};
 use napi_derive::napi;
 
 use crate::environment::{Environment, Owned};
-use crate::error::{failed, invalid};
+use crate::error::{failed, invalid, unknown};
 
 /// Options for an [`Announcer`], already validated by `lib/options.js`. See `index.d.ts` for
 /// details.
@@ -61,7 +61,9 @@ impl Announcer {
             ..
         } = options;
         let interval = Duration::from_secs_f64(options.interval);
-        let scheme = options.transport.as_deref().and_then(Scheme::parse);
+        let parse_scheme =
+            |name| Scheme::parse(name).ok_or_else(|| unknown("transport", name, "plain or tls"));
+        let scheme = options.transport.as_deref().map(parse_scheme).transpose()?;
         let announcement =
             Announcement::new(&name, &id, &host, port, interval, scheme).map_err(invalid)?;
         let destinations = options

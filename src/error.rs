@@ -13,3 +13,8 @@ pub(crate) fn invalid(cause: impl Display) -> Error {
 pub(crate) fn failed(cause: impl Display) -> Error {
     Error::new(Status::GenericFailure, cause.to_string())
 }
+
+/// An [`invalid`] error for an option whose value isn't one of the `expected` names.
+pub(crate) fn unknown(option: &str, value: &str, expected: &str) -> Error {
+    invalid(format!("{option} must be {expected}, got {value:?}"))
+}

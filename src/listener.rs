@@ -15,7 +15,7 @@ use napi::bindgen_prelude::{FnArgs, Function};
 use napi_derive::napi;
 
 use crate::environment::{Environment, Owned};
-use crate::error::{failed, invalid};
+use crate::error::{failed, invalid, unknown};
 use crate::stats;
 
 /// `(kind, id, name, host, port, heartbeat interval in ms, transport, detail)`. The detail is the
@@ -103,7 +103,9 @@ impl Listener {
                 alive_check: options.correction.map(from_ms),
                 max_brokers: options.max_brokers as usize,
                 names: options.names.into_iter().map(Into::into).collect(),
-                signatures: Signatures::parse(&options.signatures).unwrap_or_default(),
+                signatures: Signatures::parse(&options.signatures).ok_or_else(|| {
+                    unknown("signatures", &options.signatures, "off, warn or require")
+                })?,
             },
         };
         let native = udp::Listener::start(options, environment.waker()).map_err(failed)?;

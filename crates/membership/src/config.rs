@@ -23,10 +23,9 @@ pub struct FleetConfig {
 }
 
 /// How a fleet handles announcements that fail authentication.
-#[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Signatures {
     /// Don't check signatures.
-    #[default]
     Off,
     /// Count the failure, but accept the announcement.
     Warn,
