@@ -18,7 +18,7 @@
 //    `handleSignals: false` are left running. Another signal within one second is ignored, while a
 //    later one skips straight to step 5.
 // 3. When a queue stops, any messages that it has read but not started are requeued
-//    (dispatcher.js).
+//    (../transport/dispatcher.js).
 // 4. If a handler finishes before `destroy()` or has already replied, its message is acknowledged
 //    as soon as a broker confirms the reply, if any. If it finishes after `destroy()` without
 //    replying, the message is requeued (`Reader.receive` in ../queue/reader.js). For replies that

@@ -18,7 +18,7 @@ const { now, sleep } = require('../util/time.js');
 const { TransportHandle } = require('../transport/handle.js');
 
 /** @import { CoreQueue, ReportError } from '../native/types.js' */
-/** @import { Transport } from '../native/transport.js' */
+/** @import { Transport } from '../transport/index.js' */
 /** @typedef {'new' | 'started' | 'stopped' | 'destroyed'} State */
 
 /** How often a shutdown checks for running handlers, which can delay the exit by this much. */

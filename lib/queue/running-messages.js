@@ -2,7 +2,7 @@
 
 const { isReplyQueue } = require('./packet.js');
 
-/** @import { Transport } from '../native/transport.js' */
+/** @import { Transport } from '../transport/index.js' */
 
 /**
  * We remember timed-out messages because their handlers may still reply. This limit bounds the

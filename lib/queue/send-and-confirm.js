@@ -1,7 +1,7 @@
 'use strict';
 
 const validate = require('../util/validate.js');
-const { Waiter } = require('../native/confirmations.js');
+const { Waiter } = require('../transport/confirmations.js');
 const { isReplyQueue } = require('./packet.js');
 const { bypassesTransport } = require('./placeholder.js');
 

@@ -1,7 +1,7 @@
 'use strict';
 
-const { sendError } = require('../native/send-error.js');
-const { nextSeq } = require('../native/transport.js');
+const { sendError } = require('./send-error.js');
+const { nextSeq } = require('./index.js');
 
 /** @import { SendError } from '../../index.js' */
 /**

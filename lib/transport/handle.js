@@ -3,7 +3,7 @@
 const { hasReceivedSignal, shutDownOnSignal } = require('../native/process-exit.js');
 const { now, sleep } = require('../util/time.js');
 
-/** @import { Transport } from '../native/transport.js' */
+/** @import { Transport } from './index.js' */
 
 /**
  * How long a newly opened queue counts as available, so that core doesn't skip it while it's still

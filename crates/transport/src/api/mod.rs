@@ -1,6 +1,6 @@
 //! The commands that a [`Transport`](crate::Transport) accepts and the notifications it emits.
 //!
-//! A transport's *user* is `lib/native/transport.js` or the simulation. The user assigns IDs to
+//! A transport's *user* is `lib/transport/index.js` or the simulation. The user assigns IDs to
 //! senders, receivers and requests, and a *sequence number* to each message it sends.
 
 pub(crate) mod log_code;

@@ -2,7 +2,7 @@
 //!
 //! Replies and published events (*deliveries*) can arrive by the thousands, and each one runs user
 //! code. The event loop therefore takes them in small batches, round-robin across receivers, so
-//! that a burst doesn't hold up calls, jobs or other receivers. `lib/native/turn-quota.js` limits
+//! that a burst doesn't hold up calls, jobs or other receivers. `lib/transport/turn-quota.js` limits
 //! the number of batches per turn.
 
 use std::collections::{HashMap, VecDeque};

@@ -92,7 +92,7 @@ impl Process {
         }
     }
 
-    /// Dispatches a batch to handlers, mirroring `lib/native/dispatcher.js`.
+    /// Dispatches a batch to handlers, mirroring `lib/transport/dispatcher.js`.
     async fn dispatch(self: Rc<Self>, batch: u64, broker: Arc<str>, packets: Vec<Bytes>) {
         self.turn().await;
         let began_at = now();

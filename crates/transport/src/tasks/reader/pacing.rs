@@ -30,7 +30,7 @@ pub(super) const MAX_BATCH_BYTES: usize = 128_000;
 /// I/O are blocked until they do.
 const FAST_BATCH: Duration = Duration::from_millis(5);
 /// If the event loop is busy with other work, a batch may take as long as it waited, up to this
-/// limit. Twice as many messages still start before `lib/native/dispatcher.js` cuts a batch short.
+/// limit. Twice as many messages still start before `lib/transport/dispatcher.js` cuts a batch short.
 const FAST_BATCH_IF_BUSY: Duration = Duration::from_millis(20);
 /// A pop that takes this long to return a single message suggests a quiet queue.
 const QUIET_POP: Duration = Duration::from_millis(10);

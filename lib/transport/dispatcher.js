@@ -5,7 +5,7 @@ const { setImmediate } = require('node:timers');
 
 const { now } = require('../util/time.js');
 
-/** @import { Receiver } from './types.js' */
+/** @import { Receiver } from '../native/types.js' */
 /** @import { Source } from '../queue/late-calls.js' */
 
 /**

@@ -1,7 +1,7 @@
 'use strict';
 
-const { settle } = require('./virtual-time.js');
-const { Dispatcher } = require('../../../../lib/native/dispatcher.js');
+const { settle } = require('../queue/virtual-time.js');
+const { Dispatcher } = require('../../../../lib/transport/dispatcher.js');
 
 const BATCH = 7;
 const SOURCE = { emptyAt: 0, endpoint: 'broker:6379' };

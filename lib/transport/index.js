@@ -7,14 +7,14 @@ const { debug } = require('../util/debug.js');
 const { oneLine } = require('../util/logger.js');
 const { now } = require('../util/time.js');
 const { callUser, inEmptyContext } = require('../util/user-code.js');
-const { SHUTDOWN_ADVICE, watchProcessExit } = require('./process-exit.js');
+const { SHUTDOWN_ADVICE, watchProcessExit } = require('../native/process-exit.js');
 const { Waiter } = require('./confirmations.js');
-const { DeferredNotifications } = require('./deferred-notifications.js');
+const { DeferredNotifications } = require('../native/deferred-notifications.js');
 const { Dispatcher } = require('./dispatcher.js');
 const { TurnQuota } = require('./turn-quota.js');
 const { MAX_LINE_LENGTH, sendError } = require('./send-error.js');
 
-/** @import { Receiver, TransportSink } from './types.js' */
+/** @import { Receiver, TransportSink } from '../native/types.js' */
 /** @import { Server } from '../util/server.js' */
 /** @import { SendError } from '../../index.js' */
 /** @import { BrokerOptions, Transport as Native } from '../../binding.js' */
@@ -22,7 +22,7 @@ const { MAX_LINE_LENGTH, sendError } = require('./send-error.js');
 /** @typedef {{ resolve(value: any): void, reject(error: Error): void }} Resolvers */
 
 /**
- * @typedef {object} Owner - what a transport needs from its pool (../transport/pool.js)
+ * @typedef {object} Owner - what a transport needs from its pool (pool.js)
  * @property {(server: Server) => Omit<BrokerOptions, 'host' | 'port' | 'serverName'>} accessTo -
  *     returns a broker's credentials and TLS setting
  * @property {(broker: import('../../index.js').CredentialsQuery) =>
@@ -124,7 +124,7 @@ class Transport {
     hasConnected = false;
 
     /**
-     * @param {import('./bridge.js').NativeBridge} bridge - a dedicated bridge, so that this
+     * @param {import('../native/bridge.js').NativeBridge} bridge - a dedicated bridge, so that this
      *     transport's notifications don't wake other wrappers
      * @param {import('../../binding.js').TransportOptions} options
      * @param {Owner} owner
@@ -147,7 +147,7 @@ class Transport {
                     owner.logger.once('warn', 'finishedAfterDestroy', line);
                 }
                 // Blocks while the last messages are sent and leases are released. See
-                // process-exit.js.
+                // ../native/process-exit.js.
                 this.native.shutDownNow(timeoutMs, isError);
                 while (this.fetchNotifications()) {
                     // Report any failed messages. No new notifications can arrive, so this

@@ -1,7 +1,7 @@
 'use strict';
 
-const { settle } = require('./virtual-time.js');
-const { TurnQuota } = require('../../../../lib/native/turn-quota.js');
+const { settle } = require('../queue/virtual-time.js');
+const { TurnQuota } = require('../../../../lib/transport/turn-quota.js');
 
 /**
  * Works through an endless backlog, and returns how many batches each turn handled. `batchMs` is
