@@ -90,7 +90,7 @@ const SHUTDOWN_ADVICE =
 const emitter = process;
 
 /**
- * One entry for each open transport, and sometimes one for the log (../queue-logger.js).
+ * One entry for each open transport, and sometimes one for the log (../manager-logger.js).
  *
  * @type {Set<ExitHooks>}
  */

@@ -104,7 +104,7 @@ impl Transport {
         };
         let heartbeat_age =
             listener.map(|listener| listener.heartbeat_age(&broker.host, broker.port));
-        self.command(Command::Source(
+        self.command(Command::SetBroker(
             broker.into_address(heartbeat_age),
             membership,
         ));

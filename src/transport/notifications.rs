@@ -1,6 +1,6 @@
 //! Passes a transport's notifications to the `TransportSink` methods (lib/native/types.d.ts).
 
-use imqueue_transport::{Cause, Failure, Notification};
+use imqueue_transport::{CircuitCause, Failure, Notification};
 use napi::bindgen_prelude::{FnArgs, Function, JsObjectValue, JsValuesTupleIntoVec, Object};
 use napi::{Env, JsString, Result};
 
@@ -83,8 +83,10 @@ pub(super) fn deliver(env: &Env, sink: &Object<'_>, notification: Notification) 
         Notification::Lost(endpoint) => call(sink, "onLost", (&*endpoint,)),
         Notification::Circuit(endpoint, is_open, cause) => {
             let (reason, message) = match cause {
-                Cause::Rejected(error) => ("refused", error),
-                Cause::Slow(time) => ("slow", format!("no reply in {} ms", time.as_millis())),
+                CircuitCause::Rejected(error) => ("refused", error),
+                CircuitCause::Slow(time) => {
+                    ("slow", format!("no reply in {} ms", time.as_millis()))
+                }
             };
             call(sink, "onCircuit", (&*endpoint, is_open, reason, message))
         }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use imqueue_redis::{Tls, TlsPem};
 use imqueue_transport::{
-    Auth, BrokerAddress, Config, Credentials, CredentialsQuery, HeartbeatAge, LeaseLimits, Settings,
+    Auth, BrokerAddress, Credentials, CredentialsQuery, HeartbeatAge, LeaseLimits, RoutingConfig,
+    Settings,
 };
 use napi::Result;
 use napi_derive::napi;
@@ -110,9 +111,9 @@ pub struct CredentialsOptions {
 
 impl TransportOptions {
     pub(super) fn into_settings(self) -> Result<Settings> {
-        let mut routing = Config {
+        let mut routing = RoutingConfig {
             outbox_bytes: self.outbox_bytes.map(|bytes| bytes as usize),
-            ..Config::default()
+            ..RoutingConfig::default()
         };
         for (name, ms) in self.routing {
             let unknown = || invalid(format!("{name} is not a routing timing option"));

@@ -401,12 +401,12 @@ mod tests {
     use tokio::task::LocalSet;
 
     use super::*;
-    use crate::{Config, LeaseLimits};
+    use crate::{LeaseLimits, RoutingConfig};
 
     #[tokio::test(start_paused = true)]
     async fn panicking_task_is_logged_and_restarted() {
         let settings = Settings {
-            routing: Config::default(),
+            routing: RoutingConfig::default(),
             lease_limits: LeaseLimits::default(),
             owner: String::new(),
             first_queue: String::new(),

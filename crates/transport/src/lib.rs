@@ -1,7 +1,7 @@
 //! Delivers @imqueue messages over a fleet of Redis brokers, on a dedicated thread.
 //!
 //! A [`Transport`] accepts [`Command`]s and emits [`Notification`]s. It doesn't discover brokers
-//! itself: a *source* (heartbeats, a list or DNS) reports them through [`Command::Source`]. See
+//! itself: a *source* (heartbeats, a list or DNS) reports them through [`Command::SetBroker`]. See
 //! docs/concepts.md for terminology, docs/architecture.md for a message's path through the code,
 //! and docs/protocol.md for the Redis format.
 //!
@@ -92,4 +92,6 @@ pub use api::{
 pub use handle::Transport;
 pub use leases::{HandlerOutcome, LeaseLimits, QueueStats};
 pub use packet::decompress_zstd;
-pub use routing::{Cause, CircuitState, Config, Counters, Failure, Membership, OutboxStats};
+pub use routing::{
+    BrokerCounters, CircuitCause, CircuitState, Failure, Membership, OutboxStats, RoutingConfig,
+};

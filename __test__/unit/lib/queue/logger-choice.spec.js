@@ -1,6 +1,6 @@
 'use strict';
 
-// Which logger a manager writes to. For exits, see ../../addon/queue-logger.spec.js.
+// Which logger a manager writes to. For exits, see ../../addon/manager-logger.spec.js.
 
 const { aCoreQueue, setUp, settle } = require('./setup.js');
 const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS } = require('../../../../lib/options.js');

@@ -17,15 +17,15 @@ use imqueue_redis::Tls;
 
 use crate::api::log_code::LogCode;
 use crate::{
-    Cause, CircuitState, Config, Counters, Failure, HandlerOutcome, LeaseLimits, Membership,
-    OutboxStats, QueueStats,
+    BrokerCounters, CircuitCause, CircuitState, Failure, HandlerOutcome, LeaseLimits, Membership,
+    OutboxStats, QueueStats, RoutingConfig,
 };
 
 /// Settings shared by all of a transport's queues.
 #[derive(Debug)]
 pub struct Settings {
     /// Routing timings and limits.
-    pub routing: Config,
+    pub routing: RoutingConfig,
     /// Limits on how much lease work is sent to Redis at a time.
     pub lease_limits: LeaseLimits,
     /// Identifies this process, as `pid:N:host:NAME`.
@@ -216,7 +216,7 @@ impl fmt::Debug for HeartbeatAge {
 pub enum Command {
     /// Reports a broker's membership according to its *source* (heartbeats, a list or DNS). If the
     /// broker is already known, the transport also checks its connection.
-    Source(BrokerAddress, Membership),
+    SetBroker(BrokerAddress, Membership),
     /// The first round of discovery is complete, so the source has reported the whole fleet.
     DiscoveryFinished,
     /// Replaces the TLS settings for new connections, after a certificate is renewed.
@@ -349,7 +349,7 @@ pub enum Notification {
     /// trying to reconnect for as long as the source lists the broker.
     Lost(Arc<str>),
     /// The circuit for the broker at this endpoint opened (`true`) or closed (`false`).
-    Circuit(Arc<str>, bool, Cause),
+    Circuit(Arc<str>, bool, CircuitCause),
     /// A connection needs credentials. Respond with [`Command::Credentials`] and the same ID.
     CredentialsWanted(u64, CredentialsQuery),
     /// Redis rejected a command that a receiver needs.
@@ -422,5 +422,5 @@ pub struct BrokerStats {
     /// How many requests are waiting for a reply from this broker.
     pub pending: usize,
     /// Counts of the messages sent to this broker.
-    pub counters: Counters,
+    pub counters: BrokerCounters,
 }

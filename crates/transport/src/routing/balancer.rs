@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::broker_record::BrokerRecord;
 use super::health::HealthMonitor;
 use super::message::Batch;
-use super::{BrokerId, Config, ConnectionState, Membership, Time};
+use super::{BrokerId, ConnectionState, Membership, RoutingConfig, Time};
 
 /// How suitable a broker is for the next batch, from best to worst.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -31,7 +31,7 @@ enum Rank {
 
 #[derive(Debug)]
 pub(super) struct Balancer {
-    config: Config,
+    config: RoutingConfig,
     /// The index of the broker whose turn is next.
     turn: usize,
     /// Channels that were used during initial discovery. They stay on their first broker, because
@@ -43,7 +43,7 @@ pub(super) struct Balancer {
 }
 
 impl Balancer {
-    pub(super) fn new(config: Config, turn: usize) -> Self {
+    pub(super) fn new(config: RoutingConfig, turn: usize) -> Self {
         Self {
             config,
             turn,

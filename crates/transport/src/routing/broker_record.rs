@@ -8,12 +8,14 @@ use std::time::Duration;
 use super::at_least_once::backlog::SenderBacklog;
 use super::circuit::{CircuitBreaker, CircuitState};
 use super::message::{Batch, Message};
-use super::{BrokerId, Config, ConnectionState, Health, Membership, MoveStep, RedisId, Time};
+use super::{
+    BrokerId, ConnectionState, Health, Membership, MoveStep, RedisId, RoutingConfig, Time,
+};
 
 /// Per-broker counters, documented in index.d.ts.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(missing_docs, reason = "see above")]
-pub struct Counters {
+pub struct BrokerCounters {
     pub circuit_opens: u64,
     pub redelivered: u64,
     pub refused: u64,
@@ -82,7 +84,7 @@ pub(super) struct BrokerRecord {
     /// The health status most recently written to the debug log.
     pub(super) logged_health: &'static str,
     pub(super) circuit: CircuitBreaker,
-    pub(super) counters: Counters,
+    pub(super) counters: BrokerCounters,
     /// The unanswered requests, oldest first, which is the order in which Redis replies.
     pub(super) requests: VecDeque<PendingRequest>,
     pub(super) pending_bytes: usize,
@@ -109,7 +111,7 @@ impl BrokerRecord {
             progress_at: now,
             logged_health: Health::default().summary(),
             circuit: CircuitBreaker::default(),
-            counters: Counters::default(),
+            counters: BrokerCounters::default(),
             requests: VecDeque::new(),
             pending_bytes: 0,
             lengths: HashMap::new(),
@@ -138,7 +140,7 @@ impl BrokerRecord {
     }
 
     /// Extra time allowed for the oldest request, since a proxy may still be buffering it.
-    pub(super) fn transfer_time(&self, config: &Config) -> Duration {
+    pub(super) fn transfer_time(&self, config: &RoutingConfig) -> Duration {
         let bytes = self.requests.front().map_or(0, |oldest| oldest.bytes);
         Duration::from_secs_f64(bytes.min(config.proxy_bytes) as f64 / config.proxy_rate as f64)
     }
@@ -152,7 +154,7 @@ impl BrokerRecord {
         }
     }
 
-    pub(super) fn is_window_full(&self, config: &Config) -> bool {
+    pub(super) fn is_window_full(&self, config: &RoutingConfig) -> bool {
         self.pending_bytes >= config.window_bytes
     }
 
@@ -168,12 +170,21 @@ impl BrokerRecord {
             })
     }
 
-    pub(super) fn stalled_backlogs(&self, config: &Config) -> impl Iterator<Item = &BacklogName> {
+    pub(super) fn stalled_backlogs(
+        &self,
+        config: &RoutingConfig,
+    ) -> impl Iterator<Item = &BacklogName> {
         let backlogs = self.backlogs.iter();
         backlogs.filter_map(|(name, backlog)| backlog.is_stalled(config).then_some(name))
     }
 
-    pub(super) fn set_length(&mut self, key: &Rc<str>, length: u64, now: Time, config: &Config) {
+    pub(super) fn set_length(
+        &mut self,
+        key: &Rc<str>,
+        length: u64,
+        now: Time,
+        config: &RoutingConfig,
+    ) {
         if length > config.long_queue {
             self.lengths.insert(Rc::clone(key), (length, now));
         } else {
@@ -186,7 +197,7 @@ impl BrokerRecord {
         self.lengths.get(key).map_or(0, |(length, _)| *length)
     }
 
-    pub(super) fn forget_old_lengths(&mut self, now: Time, config: &Config) {
+    pub(super) fn forget_old_lengths(&mut self, now: Time, config: &RoutingConfig) {
         self.lengths
             .retain(|_, (_, at)| now < *at + config.length_ttl);
     }

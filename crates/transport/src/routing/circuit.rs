@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Config, Time};
+use super::{RoutingConfig, Time};
 
 /// The state of a circuit breaker, which decides whether a broker gets its share of the messages.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -17,7 +17,7 @@ pub enum CircuitState {
 
 /// Why a circuit opened.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Cause {
+pub enum CircuitCause {
     /// A write got this error reply.
     Rejected(String),
     /// The broker didn't reply within this duration, while another broker was fast.
@@ -29,7 +29,7 @@ pub enum Cause {
 #[derive(Debug, Default)]
 pub(super) struct CircuitBreaker {
     /// Why the circuit opened, or `None` while it's closed.
-    pub(super) cause: Option<Cause>,
+    pub(super) cause: Option<CircuitCause>,
     closed_at: Option<Time>,
     open_for: Duration,
     trial_at: Time,
@@ -45,7 +45,12 @@ impl CircuitBreaker {
     }
 
     /// Opens the circuit, and returns whether it was previously closed.
-    pub(super) fn on_failure(&mut self, cause: &Cause, now: Time, config: &Config) -> bool {
+    pub(super) fn on_failure(
+        &mut self,
+        cause: &CircuitCause,
+        now: Time,
+        config: &RoutingConfig,
+    ) -> bool {
         let state = self.state(now);
         if state != CircuitState::Open {
             let is_first = state == CircuitState::Closed
@@ -63,7 +68,7 @@ impl CircuitBreaker {
     }
 
     /// Closes the circuit and returns why it was open, unless the request predates the trial.
-    pub(super) fn on_success(&mut self, sent_at: Time, now: Time) -> Option<Cause> {
+    pub(super) fn on_success(&mut self, sent_at: Time, now: Time) -> Option<CircuitCause> {
         let cause = self.cause.take_if(|_| sent_at >= self.trial_at)?;
         self.closed_at = Some(now);
         Some(cause)

@@ -1,6 +1,7 @@
 //! Routing timings and limits, each with the reason for its default.
 //!
-//! Users can only set the timings in [`Config::timing`]. See `lib.rs` for other retry delays.
+//! Users can only set the timings in [`RoutingConfig::timing`]. See `lib.rs` for other retry
+//! delays.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use std::time::Duration;
 /// doesn't time out. The exceptions are the limits on opening or closing a receiver and on finding
 /// a first or second broker for an event. See `health.rs` for *lag*, *silence* and *hung*.
 #[derive(Clone, Copy, Debug)]
-pub struct Config {
+pub struct RoutingConfig {
     /// How often timeouts are checked, and how often a task waiting for a broker checks again. A
     /// timeout can fire two ticks late, so the default is well below `slow_after`.
     pub tick_interval: Duration,
@@ -126,7 +127,7 @@ pub struct Config {
     pub max_losses: u32,
 }
 
-impl Config {
+impl RoutingConfig {
     /// Whether `atLeastOnce` is on, meaning that sent messages are kept in an outbox.
     pub(crate) fn is_at_least_once(&self) -> bool {
         self.outbox_bytes.is_some()
@@ -185,7 +186,7 @@ impl Config {
     }
 }
 
-impl Default for Config {
+impl Default for RoutingConfig {
     fn default() -> Self {
         let ms = Duration::from_millis;
         Self {

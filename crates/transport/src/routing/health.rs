@@ -24,7 +24,7 @@
 use std::time::Duration;
 
 use super::broker_record::BrokerRecord;
-use super::{Config, Time};
+use super::{RoutingConfig, Time};
 
 /// A broker's health, as defined in the table above. Each threshold is configurable, so no field
 /// implies another. The default value describes a broker with no outstanding requests.
@@ -60,7 +60,7 @@ impl Health {
 /// Measures how fast the fleet replies, as a baseline for judging individual brokers.
 #[derive(Debug)]
 pub(super) struct HealthMonitor {
-    config: Config,
+    config: RoutingConfig,
     /// When the newest answered request was sent, across all brokers.
     newest_sent_at: Time,
     /// How long the newest answered request took.
@@ -73,7 +73,7 @@ pub(super) struct HealthMonitor {
 }
 
 impl HealthMonitor {
-    pub(super) fn new(config: Config) -> Self {
+    pub(super) fn new(config: RoutingConfig) -> Self {
         Self {
             config,
             newest_sent_at: Time::ZERO,
@@ -133,7 +133,7 @@ mod tests {
 
     fn health_after(silence_ms: u64, round_trip_ms: u64) -> Health {
         let sent_at = Duration::from_millis(round_trip_ms);
-        let mut monitor = HealthMonitor::new(Config::default());
+        let mut monitor = HealthMonitor::new(RoutingConfig::default());
         monitor.on_reply(Time::ZERO, sent_at);
         let mut broker = BrokerRecord::new(0, "broker".into(), Time::ZERO);
         broker.begin(RequestKind::Other, 0, sent_at);
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn large_write_gets_extra_time_before_counting_as_slow() {
         let is_slow = |bytes| {
-            let mut monitor = HealthMonitor::new(Config::default());
+            let mut monitor = HealthMonitor::new(RoutingConfig::default());
             let mut broker = BrokerRecord::new(0, "broker".into(), Time::ZERO);
             broker.begin(RequestKind::Other, bytes, Time::ZERO);
             monitor.on_reply(Time::from_millis(1), Time::from_millis(2));

@@ -35,9 +35,9 @@ pub(crate) use at_least_once::backlog::{Poll, PollResult};
 pub(crate) use at_least_once::in_flight_calls::DrainState;
 pub use at_least_once::outbox::OutboxStats;
 pub(crate) use at_least_once::unread::Readers;
-pub use broker_record::Counters;
-pub use circuit::{Cause, CircuitState};
-pub use config::Config;
+pub use broker_record::BrokerCounters;
+pub use circuit::{CircuitCause, CircuitState};
+pub use config::RoutingConfig;
 pub(crate) use failures::is_not_primary;
 pub(crate) use health::Health;
 pub(crate) use message::{Call, CallId, Delay, Message};
@@ -106,8 +106,8 @@ pub(crate) enum Action {
         broker: Option<BrokerId>,
     },
     StateChanged(BrokerId, ConnectionState),
-    CircuitOpened(BrokerId, Cause),
-    CircuitClosed(BrokerId, Cause),
+    CircuitOpened(BrokerId, CircuitCause),
+    CircuitClosed(BrokerId, CircuitCause),
     /// Writes to this broker timed out, and there's no other broker to use.
     LastBrokerTimedOut(BrokerId),
     /// The outbox was full and evicted this many copies.

@@ -20,8 +20,8 @@ use super::balancer::Balancer;
 use super::broker_record::{BrokerRecord, PendingRequest, RequestKind};
 use super::message::Batch;
 use super::{
-    Action, Allowance, BrokerId, Cause, CircuitState, Config, ConnectionState, Counters, Health,
-    Message, OutboxStats, Outcome, Readers, RedisId, StateInput, Time,
+    Action, Allowance, BrokerCounters, BrokerId, CircuitCause, CircuitState, ConnectionState,
+    Health, Message, OutboxStats, Outcome, Readers, RedisId, RoutingConfig, StateInput, Time,
 };
 
 /// How many waiting batches a later one can overtake. This bounds the work in `write_waiting`.
@@ -33,14 +33,14 @@ pub(crate) struct RoutingStats {
     pub(crate) circuit: CircuitState,
     /// The number of requests awaiting a reply.
     pub(crate) pending: usize,
-    pub(crate) counters: Counters,
+    pub(crate) counters: BrokerCounters,
 }
 
 /// Decides where and when each message is written. After each call, the owner must take and execute
 /// the [`actions`](Self::actions).
 #[derive(Debug)]
 pub(crate) struct Router {
-    pub(super) config: Config,
+    pub(super) config: RoutingConfig,
     /// The brokers, sorted by ID.
     pub(super) brokers: Vec<BrokerRecord>,
     next_id: BrokerId,
@@ -76,7 +76,7 @@ pub(crate) struct Router {
 
 impl Router {
     /// `first_turn` should be random, so that short-lived senders start with different brokers.
-    pub(crate) fn new(config: Config, first_turn: usize, allowance: Arc<Allowance>) -> Self {
+    pub(crate) fn new(config: RoutingConfig, first_turn: usize, allowance: Arc<Allowance>) -> Self {
         Self {
             config,
             brokers: Vec::new(),
@@ -204,7 +204,7 @@ impl Router {
         let has_recovered = match outcome {
             Outcome::Written(_) => !matches!(&kind, RequestKind::Write(batch) if batch.is_forced),
             Outcome::Rejected(_) => false,
-            _ => matches!(broker.circuit.cause, Some(Cause::Slow(_))),
+            _ => matches!(broker.circuit.cause, Some(CircuitCause::Slow(_))),
         };
         if has_recovered && let Some(cause) = broker.circuit.on_success(sent_at, now) {
             debug!(broker = %broker.endpoint, "circuit closed");

@@ -45,7 +45,7 @@ pub(super) fn process(context: &Rc<Context>, inputs: Vec<Input>) {
             Input::Command(Command::Credentials(id, result)) => {
                 context.credentials.on_answer(id, result)
             }
-            Input::Command(Command::Source(address, membership)) => {
+            Input::Command(Command::SetBroker(address, membership)) => {
                 on_source(context, address, membership)
             }
             Input::Command(Command::RenewTls(tls)) => *context.tls.borrow_mut() = Ok(tls),

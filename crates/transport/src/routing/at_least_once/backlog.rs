@@ -27,7 +27,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::outbox::Outbox;
-use crate::routing::{Config, Message, Time};
+use crate::routing::{Message, RoutingConfig, Time};
 
 /// The position of a packet that wasn't found, but may be in the unsearched middle of the list.
 pub(in crate::routing) const UNKNOWN_POSITION: i64 = -1;
@@ -143,7 +143,7 @@ impl SenderBacklog {
             && self.poll_at.is_some()
     }
 
-    pub(in crate::routing) fn is_stalled(&self, config: &Config) -> bool {
+    pub(in crate::routing) fn is_stalled(&self, config: &RoutingConfig) -> bool {
         !self.entries.is_empty() && self.polled_at >= self.progress_at + config.stalled_after
     }
 
@@ -152,7 +152,7 @@ impl SenderBacklog {
         &self,
         is_leaving: bool,
         slow_interval: Duration,
-        config: &Config,
+        config: &RoutingConfig,
     ) -> Option<Time> {
         let slow_poll_at = self.polled_at + slow_interval;
         let quiet_until = match self.delayed.front().and_then(|next| next.delay.as_ref()) {
@@ -165,7 +165,7 @@ impl SenderBacklog {
     }
 
     /// Returns the newest messages in the list, up to one batch, ordered oldest first.
-    pub(in crate::routing) fn newest_batch(&self, config: &Config) -> Vec<Rc<Message>> {
+    pub(in crate::routing) fn newest_batch(&self, config: &RoutingConfig) -> Vec<Rc<Message>> {
         let newest_first = self.entries.iter().rev().map(|entry| &entry.message);
         let kept = newest_first.filter(|message| message.is_in_outbox());
         let mut batch = take_batch(kept.take(config.batch_len), config);
@@ -251,7 +251,12 @@ impl SenderBacklog {
     }
 
     /// Starts a poll. It locates the anchor and the newest entry, which becomes the next anchor.
-    pub(in crate::routing) fn poll(&mut self, key: Rc<str>, now: Time, config: &Config) -> Poll {
+    pub(in crate::routing) fn poll(
+        &mut self,
+        key: Rc<str>,
+        now: Time,
+        config: &RoutingConfig,
+    ) -> Poll {
         let newest = self.entries.back().filter(|_| self.polled_length > 0);
         let mut asked = Vec::from_iter(newest.and(self.anchor.as_ref()).into_iter().chain(newest));
         asked.dedup_by(|next, previous| Rc::ptr_eq(&next.message, &previous.message));
@@ -278,7 +283,7 @@ impl SenderBacklog {
         }
     }
 
-    fn depths(&self, config: &Config) -> (u64, u64) {
+    fn depths(&self, config: &RoutingConfig) -> (u64, u64) {
         match self.is_requeued {
             true => (0, config.requeued_poll_depth),
             false => (config.poll_depth, config.poll_depth),
@@ -292,7 +297,7 @@ impl SenderBacklog {
         result: &PollResult,
         sent_at: Time,
         now: Time,
-        config: &Config,
+        config: &RoutingConfig,
     ) -> Vec<Rc<Message>> {
         let newest = self.next_anchor.take();
         let checked = std::mem::take(&mut self.checked);
@@ -378,7 +383,7 @@ impl SenderBacklog {
         length: u64,
         sent_at: Time,
         now: Time,
-        config: &Config,
+        config: &RoutingConfig,
         outbox: &mut Outbox,
     ) {
         while let Some((seen_at, message)) = self.popped.front()
@@ -465,7 +470,7 @@ impl SenderBacklog {
 /// Takes messages until they reach `batch_bytes`.
 fn take_batch<'a>(
     messages: impl Iterator<Item = &'a Rc<Message>>,
-    config: &Config,
+    config: &RoutingConfig,
 ) -> Vec<Rc<Message>> {
     let mut bytes = 0;
     let fits = |message: &&Rc<Message>| {

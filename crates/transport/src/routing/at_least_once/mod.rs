@@ -4,7 +4,7 @@
 //! until the message is safe, and redelivers it if the broker is lost first. This is "upstream
 //! backup" (Hwang et al., ICDE 2005). A job or reply is safe once a consumer has taken it, which we
 //! find out by polling our *backlog* on that broker. A request is an *in-flight call* until it's
-//! answered. Names like `poll_interval` refer to `Config`.
+//! answered. Names like `poll_interval` refer to `RoutingConfig`.
 //!
 //! | When | The router | Where |
 //! | --- | --- | --- |

@@ -128,9 +128,9 @@ fn full_window_is_refilled_as_soon_as_a_write_is_confirmed() {
     let mut world = World::with(
         1,
         None,
-        Config {
+        RoutingConfig {
             window_bytes: 1,
-            ..Config::default()
+            ..RoutingConfig::default()
         },
     );
     (0..3).for_each(|_| world.send());

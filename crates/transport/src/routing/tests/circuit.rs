@@ -1,13 +1,13 @@
 //! Tests when a circuit closes, and when its backoff resets.
 
 use crate::routing::circuit::CircuitBreaker;
-use crate::routing::{Cause, CircuitState, Config, Time};
+use crate::routing::{CircuitCause, CircuitState, RoutingConfig, Time};
 
 fn fail(circuit: &mut CircuitBreaker, second: u64) -> bool {
     circuit.on_failure(
-        &Cause::Rejected("OOM".into()),
+        &CircuitCause::Rejected("OOM".into()),
         Time::from_secs(second),
-        &Config::default(),
+        &RoutingConfig::default(),
     )
 }
 

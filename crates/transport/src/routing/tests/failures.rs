@@ -209,9 +209,9 @@ fn only_outbox_messages_may_wait_beyond_max_waiting_bytes() {
         let mut world = World::with(
             1,
             outbox,
-            Config {
+            RoutingConfig {
                 max_waiting_bytes: 0,
-                ..Config::default()
+                ..RoutingConfig::default()
             },
         );
         world.is_fire_and_forget = outbox.is_none();
@@ -318,9 +318,9 @@ fn reply_is_forced_onto_a_full_broker_without_closing_its_circuit() {
     let mut world = World::with(
         1,
         None,
-        Config {
+        RoutingConfig {
             open_for: Duration::ZERO,
-            ..Config::default()
+            ..RoutingConfig::default()
         },
     );
     (world.queue, world.brokers[0].rejection) = ("Caller-0:client", Some("OOM"));
@@ -366,9 +366,9 @@ fn max_waiting_bytes_does_not_cut_short_the_wait_for_the_first_broker() {
     let mut world = World::with(
         0,
         None,
-        Config {
+        RoutingConfig {
             max_waiting_bytes: 0,
-            ..Config::default()
+            ..RoutingConfig::default()
         },
     );
     world.send();

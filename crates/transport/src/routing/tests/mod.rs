@@ -306,9 +306,9 @@ fn fire_and_forget_message_waits_until_a_broker_returns() {
 
 #[test]
 fn messages_beyond_max_waiting_bytes_fail_early_in_an_outage() {
-    let config = Config {
+    let config = RoutingConfig {
         max_waiting_bytes: 10,
-        ..Config::default()
+        ..RoutingConfig::default()
     };
     let mut world = World::with(1, None, config);
     world.disconnect(0, 0, 0);

@@ -66,10 +66,14 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(count: usize, outbox_bytes: Option<usize>) -> Self {
-        Self::with(count, outbox_bytes, Config::default())
+        Self::with(count, outbox_bytes, RoutingConfig::default())
     }
 
-    pub(super) fn with(count: usize, outbox_bytes: Option<usize>, mut config: Config) -> Self {
+    pub(super) fn with(
+        count: usize,
+        outbox_bytes: Option<usize>,
+        mut config: RoutingConfig,
+    ) -> Self {
         config.outbox_bytes = outbox_bytes;
         let allowance = Allowance::new(outbox_bytes);
         let mut world = Self {
@@ -242,7 +246,7 @@ impl World {
             .collect()
     }
 
-    pub(super) fn counters(&self, index: usize) -> Counters {
+    pub(super) fn counters(&self, index: usize) -> BrokerCounters {
         let stats = self
             .router
             .stats(Time::ZERO)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::MAX_FAILURES;
-use crate::routing::Config;
+use crate::routing::RoutingConfig;
 use crate::simulation::history::{HandlerRun, History, Kind, Message, MessageId, Outage};
 use crate::simulation::scenario::{Fault, Scenario, Work};
 use crate::simulation::{Time, ms};
@@ -171,12 +171,12 @@ fn may_be_resent(
         // fast clock takes it early. The sender then waits to see whether it was drained.
         let due_at = message.sent_at + message.delay;
         let missed_from = match earlier.at + ms(2) < due_at {
-            true => due_at.max(earlier.at + POLL_TIME + Config::default().down_within),
+            true => due_at.max(earlier.at + POLL_TIME + RoutingConfig::default().down_within),
             false => earlier.at,
         };
         // Stalled backlogs are polled less often.
-        let poll_time = match earlier.at >= due_at + Config::default().stalled_after {
-            true => POLL_TIME + Config::default().slow_poll_interval,
+        let poll_time = match earlier.at >= due_at + RoutingConfig::default().stalled_after {
+            true => POLL_TIME + RoutingConfig::default().slow_poll_interval,
             false => POLL_TIME,
         };
         // Core's ACL forbids LPOS, so a service that requeues a call can't see it leave the

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::repeats::may_time_out;
-use crate::routing::Config;
+use crate::routing::RoutingConfig;
 use crate::simulation::history::{Disturbance, History, Kind, Message};
 use crate::simulation::process::TAKEOVER_TIME;
 use crate::simulation::scenario::{BROKERS, Scenario, Work};
@@ -67,7 +67,7 @@ pub(super) fn faults_encountered<'a>(
         allowed += delay_by(fault, message);
         // A confirmed job waits for a silent broker for `writeTimeout` instead of `hungAfter`.
         if message.kind == Kind::Job && fault.broker.is_some() && scenario.at_least_once {
-            allowed += Config::default().write_timeout - Config::default().hung_after;
+            allowed += RoutingConfig::default().write_timeout - RoutingConfig::default().hung_after;
         }
         // No sender has a copy of a job that's being retried, so it waits for its own broker.
         if message.failures > 0 {

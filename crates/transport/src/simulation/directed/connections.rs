@@ -261,7 +261,7 @@ fn queue_length_waits_for_a_broker_that_is_still_connecting() {
     fleet.brokers[0].push(QUEUE, &["a"]);
     fleet
         .transport
-        .command(Command::Source(address(0), Membership::Up));
+        .command(Command::SetBroker(address(0), Membership::Up));
     fleet.transport.command(Command::DiscoveryFinished);
     assert_eq!(fleet.request(Request::Length(QUEUE.into()), 200), Ok(1));
 }

@@ -7,7 +7,7 @@ use super::*;
 fn blocked_event_loop_buffers_32_megabytes_of_events_or_replies_and_gets_the_rest_later() {
     let packet = "x".repeat(4_000_000);
     for is_event in [true, false] {
-        let mut fleet = Fleet::with(1, Config::default(), packet.len());
+        let mut fleet = Fleet::with(1, RoutingConfig::default(), packet.len());
         fleet.report(address(0), Membership::Up);
         subscribe(&mut fleet);
         fleet.read(REPLY_QUEUE, options(true));

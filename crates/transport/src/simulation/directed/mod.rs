@@ -157,14 +157,14 @@ impl Fleet {
     }
 
     fn undiscovered(count: usize, outbox_bytes: Option<usize>) -> Self {
-        let routing = Config {
+        let routing = RoutingConfig {
             outbox_bytes,
-            ..Config::default()
+            ..RoutingConfig::default()
         };
         Self::with(count, routing, MAX_MESSAGE_BYTES)
     }
 
-    fn with(count: usize, routing: Config, max_message_bytes: usize) -> Self {
+    fn with(count: usize, routing: RoutingConfig, max_message_bytes: usize) -> Self {
         system::seed_random(1);
         let mut sim = turmoil::Builder::new()
             .rng_seed(1)
@@ -275,7 +275,8 @@ impl Fleet {
     }
 
     fn report(&mut self, address: BrokerAddress, membership: Membership) {
-        self.transport.command(Command::Source(address, membership));
+        self.transport
+            .command(Command::SetBroker(address, membership));
         self.settle();
     }
 

@@ -6,10 +6,10 @@ use super::*;
 impl Fleet {
     /// A connected fleet that never ticks, since a tick wakes the event loop for any confirmation.
     fn without_ticks(outbox_bytes: Option<usize>) -> Self {
-        let routing = Config {
+        let routing = RoutingConfig {
             outbox_bytes,
             tick_interval: seconds(1000),
-            ..Config::default()
+            ..RoutingConfig::default()
         };
         let mut fleet = Self::with(1, routing, MAX_MESSAGE_BYTES);
         fleet.report(address(0), Membership::Up);

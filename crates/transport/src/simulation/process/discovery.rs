@@ -66,7 +66,7 @@ pub(super) async fn follow(process: Rc<Process>, broker: Rc<Server>) {
         if !is_missed && !process.is_blocked() && reported.replace(membership) != Some(membership) {
             process
                 .transport()
-                .command(Command::Source(address.clone(), membership));
+                .command(Command::SetBroker(address.clone(), membership));
         }
         sleep(HEARTBEAT_INTERVAL).await;
     }

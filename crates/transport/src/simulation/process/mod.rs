@@ -28,7 +28,8 @@ use super::world::{BACKLOG_QUEUE, World};
 use super::{Time, ms, now, seconds};
 use crate::system::CLOCK_SKEW;
 use crate::{
-    Command, Config, LeaseLimits, QueueOptions, ReceiverKind, Request, Settings, Stats, Transport,
+    Command, LeaseLimits, QueueOptions, ReceiverKind, Request, RoutingConfig, Settings, Stats,
+    Transport,
 };
 
 const WORK_QUEUE: &str = "imq:Work";
@@ -191,9 +192,9 @@ impl Process {
     fn open(self: &Rc<Self>) {
         let scenario = &self.world.scenario;
         let mut settings = Settings {
-            routing: Config {
+            routing: RoutingConfig {
                 outbox_bytes: scenario.at_least_once.then_some(scenario.outbox_bytes),
-                ..Config::default()
+                ..RoutingConfig::default()
             },
             lease_limits: LeaseLimits::default(),
             owner: self.owner(),

@@ -22,7 +22,7 @@ const newPeriod = () => ({ count: 0, errors: [], endSeq: Infinity, reportedSeq: 
  * Collects a manager's failed messages until `manager.flush()` reports them. Sequence numbers tell
  * us whether a message was sent before or after a given flush.
  */
-class Failures {
+class FlushFailures {
     /**
      * One period per `flush()` in progress, plus a final one for messages sent since.
      *
@@ -109,4 +109,4 @@ class Failures {
     }
 }
 
-exports.Failures = Failures;
+exports.FlushFailures = FlushFailures;
