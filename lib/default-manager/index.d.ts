@@ -11,7 +11,7 @@ import type { RustUDPClusterManager } from '../../index.js';
  * Sets the manager for queues that have no Redis address or manager of their own.
  *
  * Call it in a module of its own, such as `setup.js`, and import that before anything that creates
- * a queue. A queue that's created earlier connects to `localhost:6379` instead.
+ * a queue. A queue that's created before this module is imported uses `localhost:6379` instead.
  *
  * The default can't be replaced, even after it's destroyed: it restarts for the next queue. Passing
  * the same manager again does nothing. Each worker thread and Jest test file has its own default.
