@@ -17,6 +17,7 @@ const BATCH_TIMEOUT_MS = 50;
 /**
  * @typedef {object} Batch - messages that the transport read from one broker
  * @property {number} id
+ * @property {number} addedAt - when the event loop took it
  * @property {Source} source
  * @property {string[]} packets - oldest first
  * @property {Receiver | undefined} reader - `undefined` if the reader has closed
@@ -51,7 +52,15 @@ class Dispatcher {
      * @param {string[]} packets
      */
     add(reader, id, source, packets) {
-        const batch = { id, packets, reader, source, startedAt: undefined, startedCount: 0 };
+        const batch = {
+            addedAt: now(),
+            id,
+            packets,
+            reader,
+            source,
+            startedAt: undefined,
+            startedCount: 0,
+        };
 
         this.#batches.add(batch);
         // Schedule one extra step to finish the batch.
@@ -78,7 +87,7 @@ class Dispatcher {
 
         if (messageId === null) {
             this.#batches.delete(batch);
-            this.#native.dispatched(id, elapsed);
+            this.#native.dispatched(id, batch.startedAt - batch.addedAt, elapsed);
         } else {
             reader?.receive(packets[batch.startedCount++], source, messageId);
         }

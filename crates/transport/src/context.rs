@@ -78,10 +78,16 @@ pub(crate) struct Context {
 
 /// A batch that the event loop hasn't finished.
 pub(crate) struct OfferedBatch {
-    /// Reports how long the batch's handlers blocked.
-    reader: oneshot::Sender<Duration>,
+    reader: oneshot::Sender<Dispatch>,
     /// `None` if the batch is going straight back to its queue.
     _occupied: Option<Occupied>,
+}
+
+/// The event loop's times for a batch. See [`Command::Dispatched`](crate::Command::Dispatched).
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Dispatch {
+    pub(crate) delay: Duration,
+    pub(crate) duration: Duration,
 }
 
 impl Context {
@@ -239,7 +245,7 @@ impl Context {
     }
 
     /// Hands a batch to the event loop, using the first message's ID as the batch ID. Once the
-    /// event loop is done with it, the result resolves to how long its handlers blocked.
+    /// event loop is done with it, the result resolves to how long that took.
     pub(crate) fn offer(
         &self,
         receiver: u32,
@@ -248,7 +254,7 @@ impl Context {
         packets: Vec<Bytes>,
         previous: Option<u64>,
         occupied: Option<Occupied>,
-    ) -> oneshot::Receiver<Duration> {
+    ) -> oneshot::Receiver<Dispatch> {
         let batch = ids[0];
         let (reader, answer) = oneshot::channel();
         let offered = OfferedBatch {
@@ -269,12 +275,12 @@ impl Context {
 
     /// Tells a batch's reader that the event loop won't start any more of its messages. That reader
     /// may be stuck waiting for its broker, so release what the other readers need right away.
-    pub(crate) fn finish_batch(&self, batch: u64, duration: Duration) {
+    pub(crate) fn finish_batch(&self, batch: u64, dispatch: Dispatch) {
         for id in self.mailbox.unstarted(batch) {
             self.lease_table.borrow_mut().set_slot(id, None);
         }
         if let Some(offered) = self.batches.borrow_mut().remove(&batch) {
-            offered.reader.send(duration).ok();
+            offered.reader.send(dispatch).ok();
         }
     }
 

@@ -13,19 +13,19 @@ const TURN_MS = 200;
  * Runs `work` and then blocks for `turnMs` on every event loop turn. Returns a handle with a turn
  * count and `stop()`.
  */
-function saturate(world, work = () => {}, turnMs = TURN_MS) {
+function saturate(world, work = () => {}, turnMs = TURN_MS, schedule = setImmediate) {
     const loop = { isRunning: true, stop: () => (loop.isRunning = false), turns: 0 };
     const turn = () => {
         if (loop.isRunning) {
             loop.turns += 1;
             work();
             block(turnMs);
-            setImmediate(turn);
+            schedule(turn);
         }
     };
 
     world.defer(loop.stop);
-    setImmediate(turn);
+    schedule(turn);
     return loop;
 }
 
@@ -52,34 +52,42 @@ async function expectToKeepUp(world, startTraffic) {
     world.checkAtMost('nothing waits for more than 8 turns', longest, 8);
 }
 
-exports["busy process: reads a backlog at core's pace while many handlers are running"] = {
-    brokers: 6,
-    async run(world, ...brokers) {
-        const queue = await world.queue();
-        const finishers = [];
-        const TURNS = 100;
+// A message waits for these at different points, so they cost us a different number of turns.
+for (const [phase, schedule] of Object.entries({ immediates: setImmediate, timers: setTimeout })) {
+    exports[`busy process: reads a backlog at core's pace while its ${phase} are busy`] = {
+        brokers: 6,
+        async run(world, ...brokers) {
+            const queue = await world.queue();
+            const finishers = [];
+            const TURNS = 100;
 
-        queue.on('message', () => new Promise(resolve => finishers.push(resolve)));
-        await world.push(brokers[0], 100);
-        await world.expect('100 handlers are running', () => world.lost === 0);
-        /** How many messages were still waiting at each turn. */
-        const waiting = [];
-        const loop = saturate(world, () => waiting.push(world.lost), 20);
+            queue.on('message', () => new Promise(resolve => finishers.push(resolve)));
+            await world.push(brokers[0], 100);
+            await world.expect('100 handlers are running', () => world.lost === 0);
+            /** How many messages were still waiting at each turn. */
+            const waiting = [];
+            const loop = saturate(world, () => waiting.push(world.lost), 20, schedule);
 
-        await Promise.all(brokers.map(broker => world.push(broker, 300)));
-        const first = loop.turns;
+            await Promise.all(brokers.map(broker => world.push(broker, 300)));
+            const first = loop.turns;
 
-        await world.expectAbove('the loop keeps turning', () => loop.turns, first + TURNS, 60_000);
-        loop.stop();
-        queue.removeAllListeners('message').on('message', world.receive);
-        finishers.forEach(finish => finish());
-        // Core reads one message from each broker in each turn.
-        const pace = (waiting[first] - waiting[first + TURNS]) / (TURNS * brokers.length);
+            await world.expectAbove(
+                'the loop keeps turning',
+                () => loop.turns,
+                first + TURNS,
+                60_000,
+            );
+            loop.stop();
+            queue.removeAllListeners('message').on('message', world.receive);
+            finishers.forEach(finish => finish());
+            // Core reads one message from each broker in each turn.
+            const pace = (waiting[first] - waiting[first + TURNS]) / (TURNS * brokers.length);
 
-        world.checkAtLeast('messages per broker and turn', pace, 0.75);
-        world.checkAtMost('messages per broker and turn', pace, 2);
-    },
-};
+            world.checkAtLeast('messages per broker and turn', pace, 0.75);
+            world.checkAtMost('messages per broker and turn', pace, 1.5);
+        },
+    };
+}
 
 exports['busy process: gets its replies while publishing 300 events per turn'] = scenario(
     async world => {

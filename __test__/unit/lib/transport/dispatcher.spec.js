@@ -31,7 +31,7 @@ it('claims and delivers each message in order, then reports the batch as finishe
         ['a', SOURCE, 0],
         ['b', SOURCE, 1],
     ]);
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, 0]]);
 });
 
 it('stays busy until the last batch finishes', async () => {
@@ -58,17 +58,18 @@ it.each([
         await dispatch('a', 'b', 'c');
 
         expect(native.startNext).toHaveBeenCalledTimes(started);
-        expect(native.dispatched.mock.calls).toEqual([[BATCH, blockedMs]]);
+        expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, blockedMs]]);
     },
 );
 
-it("measures a batch's time limit from when its first message starts", async () => {
+it("measures a batch's time limit from when its first message starts, and reports the delay", async () => {
     reader.receive.mockImplementation(() => jest.advanceTimersByTime(30));
     const done = dispatch('a', 'b', 'c');
 
     jest.advanceTimersByTime(1000);
     await done;
     expect(reader.receive).toHaveBeenCalledTimes(2);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 1000, 60]]);
 });
 
 it.each([
@@ -79,7 +80,7 @@ it.each([
     await dispatch('a', 'b', 'c');
 
     expect(reader.receive).toHaveBeenCalledTimes(1);
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, 0]]);
 });
 
 it('claims nothing for a reader that has closed', async () => {
@@ -87,5 +88,5 @@ it('claims nothing for a reader that has closed', async () => {
     await dispatch('a');
 
     expect(native.startNext).not.toHaveBeenCalled();
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, 0]]);
 });

@@ -227,6 +227,8 @@ pub enum Command {
     Dispatched {
         /// The batch's ID.
         batch: u64,
+        /// How long the event loop did other work between taking the batch and starting it.
+        delay: Duration,
         /// How long the batch's handlers blocked the event loop.
         duration: Duration,
     },

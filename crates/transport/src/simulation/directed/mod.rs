@@ -130,6 +130,8 @@ struct Fleet {
     last_seq: u64,
     /// Whether the event loop is too busy to take notifications.
     is_blocked: bool,
+    /// How long the event loop says that it held each batch before starting it.
+    batch_delay: u64,
     /// How long the event loop says that each batch blocked it.
     batch_time: u64,
     /// How many of each batch's messages the event loop starts.
@@ -210,6 +212,7 @@ impl Fleet {
             wakeups,
             last_seq: 0,
             is_blocked: false,
+            batch_delay: 0,
             batch_time: 0,
             starts_per_batch: usize::MAX,
             credentials: None,
@@ -249,6 +252,7 @@ impl Fleet {
                 }
                 self.transport.command(Command::Dispatched {
                     batch: *batch,
+                    delay: ms(self.batch_delay),
                     duration: ms(self.batch_time),
                 });
             }

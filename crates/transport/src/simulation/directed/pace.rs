@@ -42,7 +42,7 @@ fn batches_stop_at_64_running_handlers_but_reading_continues() {
         fleet.run(2000);
         let mut running = 0;
         for size in take_batch_sizes(&mut fleet) {
-            assert!(size <= 2 || running + size <= 64, "{running} + {size}");
+            assert!(size <= 3 || running + size <= 64, "{running} + {size}");
             running += size;
         }
         assert!(running > 150, "{running} handlers started");
@@ -63,7 +63,7 @@ fn batching_resumes_once_the_handlers_finish_or_time_out() {
             };
             fleet.read(QUEUE, options);
             read_burst(&mut fleet);
-            assert!(read_burst(&mut fleet) <= 2);
+            assert!(read_burst(&mut fleet) <= 3);
 
             for (message, _) in fleet.started.drain(..).filter(|_| finishes) {
                 fleet.transport.command(Command::HandlerFinished {
@@ -84,7 +84,7 @@ fn handlers_count_across_brokers_and_readers_but_not_across_queues() {
     fleet.request(Request::Close(0), 200).unwrap();
     fleet.notifications.clear();
     fleet.read(QUEUE, options(false));
-    assert!(take_batch_sizes(&mut fleet).into_iter().max().unwrap() <= 2);
+    assert!(take_batch_sizes(&mut fleet).into_iter().max().unwrap() <= 3);
 
     fleet.brokers[0].push("imq:Other", &["a"; 63]);
     fleet.read("imq:Other", options(false));
@@ -106,15 +106,37 @@ fn replies_and_queues_with_concurrency_keep_their_full_batches() {
     }
 }
 
-#[test]
-fn busy_event_loop_gets_two_messages_per_read_from_every_broker() {
+/// Returns how many messages start in ten rounds of an event loop that blocks for 30 ms at a time.
+fn starts_while_busy(batch_delay: u64) -> usize {
     let mut fleet = backlogged(3, QUEUE, options(false));
-    for _ in 0..20 {
-        fleet.notifications.clear();
-        for (is_blocked, time) in [(true, 30), (false, TICK)] {
-            fleet.is_blocked = is_blocked;
-            fleet.run(time);
-        }
+    fleet.batch_delay = batch_delay;
+    fleet.started.clear();
+    for (is_blocked, time) in [(true, 30), (false, TICK)].repeat(10) {
+        fleet.is_blocked = is_blocked;
+        fleet.run(time);
     }
-    assert_eq!(take_batch_sizes(&mut fleet), [2, 2, 2]);
+    fleet.started.len()
+}
+
+#[test]
+fn busy_event_loop_only_gets_larger_reads_if_it_is_slow_to_start_what_it_has_taken() {
+    assert!((30..=36).contains(&starts_while_busy(0)));
+    assert!((50..=70).contains(&starts_while_busy(20)));
+}
+
+#[test]
+fn moving_delayed_messages_does_not_slow_down_the_reads() {
+    let [plain, with_delayed] = [0, 800].map(|count| {
+        let mut fleet = backlogged(1, QUEUE, options(false));
+        for number in 0..count {
+            let due_at = START_UNIX_MS + 5 * number;
+            fleet.brokers[0].execute("ZADD", ("imq:Work:delayed", due_at, number));
+        }
+        // The reader looks for delayed messages once a second.
+        fleet.run(1100);
+        fleet.started.clear();
+        fleet.run(400);
+        fleet.started.len()
+    });
+    assert!(10 * with_delayed >= 9 * plain, "{with_delayed} and {plain}");
 }

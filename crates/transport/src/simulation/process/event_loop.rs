@@ -94,6 +94,7 @@ impl Process {
 
     /// Dispatches a batch to handlers, mirroring `lib/transport/dispatcher.js`.
     async fn dispatch(self: Rc<Self>, batch: u64, broker: Arc<str>, packets: Vec<Bytes>) {
+        let taken_at = now();
         self.turn().await;
         let began_at = now();
         for packet in packets {
@@ -107,9 +108,12 @@ impl Process {
             self.start_handler(message, Packet::decode(&packet), &broker);
             self.turn().await;
         }
-        let duration = now() - began_at;
-        self.transport()
-            .command(Command::Dispatched { batch, duration });
+        let (delay, duration) = (began_at - taken_at, now() - began_at);
+        self.transport().command(Command::Dispatched {
+            batch,
+            delay,
+            duration,
+        });
     }
 
     /// Handles a reply, mirroring `lib/queue/reader.js` and the rpc client.

@@ -188,7 +188,9 @@ impl Reader {
         if self.is_stopping() {
             return Err(ReaderExit::stopped());
         }
+        let since = Instant::now();
         self.move_due().await?;
+        self.pacing.on_detour(since.elapsed());
         self.read_batch().await
     }
 
@@ -209,7 +211,8 @@ impl Reader {
             Some(_) => 0,
             None => admission.free_share(receiver.links.borrow().len()),
         };
-        let plan = self.pacing.plan(free_share, self.unlimited_handlers());
+        let handlers = self.unlimited_handlers();
+        let plan = self.pacing.plan(free_share, handlers);
         let mut permits = Permits::default();
         if let Read::Reserved(count) = plan {
             permits = self.wait_for_permits(admission, count).await?;
@@ -249,7 +252,7 @@ impl Reader {
                 largest_bytes,
                 pop_duration: popped_at - sent_at,
                 was_starved,
-                stall: Duration::ZERO,
+                pause: Duration::ZERO,
                 delivery: Delivery {
                     handled_count: count,
                     ..Delivery::default()
@@ -297,7 +300,7 @@ impl Reader {
         if let Some((offer, mut report)) = self.running.take() {
             let since = Instant::now();
             report.delivery = self.deliverer.settle(offer, next).await;
-            report.stall = since.elapsed().saturating_sub(report.delivery.duration);
+            report.pause = since.elapsed();
             self.pacing.on_batch(report);
         }
     }

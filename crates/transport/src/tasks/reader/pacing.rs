@@ -24,6 +24,9 @@ use crate::tasks::delivery::Delivery;
 const MAX_COUNT: usize = 64;
 /// Without `concurrency`, reads drop to core's pace once this many handlers are running.
 const BATCHING_LIMIT: usize = 64;
+/// The most messages that a read takes to keep up with core. A busy event loop costs us one extra
+/// read's worth of time, and moving delayed messages can cost another.
+const MAX_CORE_PACE: usize = 3;
 /// A batch stops at the message that takes it over this size, not counting its first message.
 pub(super) const MAX_BATCH_BYTES: usize = 128_000;
 /// A batch is fast if all its handlers start within this time. The limit is low because timers and
@@ -80,9 +83,8 @@ pub(super) struct BatchReport {
     pub(super) pop_duration: Duration,
     /// Whether the batch timed out waiting for permits.
     pub(super) was_starved: bool,
-    /// How long the reader waited for the event loop instead of popping, apart from the time in this
-    /// batch's handlers. Unlike [`Delivery::wait`], this includes other brokers' batches.
-    pub(super) stall: Duration,
+    /// How long the reader then waited for the event loop to finish the batch, instead of popping.
+    pub(super) pause: Duration,
     pub(super) delivery: Delivery,
 }
 
@@ -94,10 +96,13 @@ pub(super) struct Pacing {
     batch_size: usize,
     /// How many reads in a row had to wait for a single message.
     quiet_reads: usize,
+    /// Whether the last read only asked for one message because of core's pace. It then says nothing
+    /// about how quiet the queue is.
+    is_held_to_one: bool,
     last_batch: Option<BatchReport>,
     /// How many messages the next read needs to keep up with core.
     core_pace: usize,
-    /// The stalls that no read has made up for yet.
+    /// The time that we've lost to core, and that no read has made up for yet.
     lag: Duration,
     poll_interval: Duration,
 }
@@ -110,6 +115,7 @@ impl Pacing {
             allows_scripts: true,
             batch_size: 1,
             quiet_reads: 0,
+            is_held_to_one: false,
             last_batch: None,
             core_pace: 1,
             lag: Duration::ZERO,
@@ -119,12 +125,13 @@ impl Pacing {
 
     /// `free_share` is how many messages this reader can take without reserving permits. It's 0 for
     /// a read that must not block. `running` counts the handlers of a queue without `concurrency`.
-    pub(super) fn plan(&self, free_share: usize, running: Option<usize>) -> Read {
+    pub(super) fn plan(&mut self, free_share: usize, running: Option<usize>) -> Read {
+        let room = running.map_or(usize::MAX, |count| BATCHING_LIMIT.saturating_sub(count));
+        let size = self.batch_size.min(room.max(self.core_pace));
+        self.is_held_to_one = size == 1 && self.batch_size > 1;
         let Some(last) = self.last_batch else {
             return Read::Blocking(1);
         };
-        let room = running.map_or(usize::MAX, |count| BATCHING_LIMIT.saturating_sub(count));
-        let size = self.batch_size.min(room.max(self.core_pace));
         // A backlog on one broker may use all the free slots, not just that broker's share.
         let has_backlog = self.batch_size > 1 && last.count >= free_share;
         if free_share == 0 || has_backlog {
@@ -181,6 +188,12 @@ impl Pacing {
         interval
     }
 
+    /// Records time spent on delayed messages. Core moves those on another connection, so it doesn't
+    /// slow down core's reads.
+    pub(super) fn on_detour(&mut self, duration: Duration) {
+        self.lag += duration;
+    }
+
     pub(super) fn on_empty_read(&mut self) {
         self.batch_size = 1;
         self.last_batch = None;
@@ -189,8 +202,8 @@ impl Pacing {
     pub(super) fn on_batch(&mut self, batch: BatchReport) {
         self.last_batch = Some(batch);
         self.poll_interval = MIN_POLL_INTERVAL;
-        self.update_core_pace(batch.stall, batch.pop_duration);
-        let is_quiet = batch.count == 1 && batch.pop_duration >= QUIET_POP;
+        self.update_core_pace(&batch);
+        let is_quiet = batch.count == 1 && batch.pop_duration >= QUIET_POP && !self.is_held_to_one;
         self.quiet_reads = if is_quiet { self.quiet_reads + 1 } else { 0 };
 
         let handled = batch.delivery.handled_count;
@@ -208,15 +221,21 @@ impl Pacing {
     }
 
     /// Core pops again as soon as its event loop sees a message. We wait until the handler has
-    /// started, which is later in that turn, so in a busy process our next message misses the next
-    /// turn and we get half as many reads. To make up for it, a read takes a second message whenever
-    /// our stalls add up to a round trip. That never exceeds one message per round trip overall.
-    fn update_core_pace(&mut self, stall: Duration, round_trip: Duration) {
-        let lag = self.lag + stall;
-        (self.core_pace, self.lag) = match lag > round_trip {
-            true => (2, round_trip.min(lag - round_trip)),
-            false => (1, lag),
-        };
+    /// started, which in a busy process is so much later that our next message misses a turn. To make
+    /// up for it, a read takes an extra message whenever the time that we've lost would have been
+    /// enough for one of core's reads.
+    fn update_core_pace(&mut self, batch: &BatchReport) {
+        let lost = batch
+            .pause
+            .min(batch.delivery.delay + batch.delivery.duration);
+        let core_read = batch.pop_duration + batch.pause - lost;
+        self.lag += lost;
+        self.core_pace = 1;
+        while self.lag > core_read && self.core_pace < MAX_CORE_PACE {
+            self.lag -= core_read;
+            self.core_pace += 1;
+        }
+        self.lag = self.lag.min(core_read);
     }
 
     fn max_batch_size(&self) -> usize {
@@ -240,7 +259,7 @@ mod tests {
             largest_bytes: 100,
             pop_duration: Duration::from_millis(1),
             was_starved: false,
-            stall: Duration::ZERO,
+            pause: Duration::ZERO,
             delivery: Delivery {
                 handled_count: count,
                 ..Delivery::default()
@@ -308,6 +327,7 @@ mod tests {
                     handled_count: count,
                     duration: FAST_BATCH * count as u32,
                     wait: Duration::from_millis(wait_ms),
+                    ..Delivery::default()
                 },
                 ..fast(count)
             }
@@ -340,6 +360,7 @@ mod tests {
                 handled_count: 1,
                 duration: Duration::from_millis(handler_ms),
                 wait: Duration::from_millis(wait_ms),
+                ..Delivery::default()
             };
             pacing.on_batch(BatchReport {
                 delivery,
@@ -373,22 +394,46 @@ mod tests {
         }
     }
 
+    /// Returns the size of a read past the limit after each of six batches, whose pops take 1 ms.
+    /// `times` gives, in µs, each one's wait to be taken, its delay after that, and its detour.
+    fn paced_sizes(times: impl Fn(usize) -> [u64; 3]) -> [usize; 6] {
+        let mut pacing = Pacing::new(false, true);
+        std::array::from_fn(|index| {
+            let [unseen, delay, detour] = times(index).map(Duration::from_micros);
+            let mut batch = fast(2);
+            (batch.pause, batch.delivery.delay) = (unseen + delay, delay);
+            pacing.on_detour(detour);
+            pacing.on_batch(batch);
+            let (Read::Blocking(size) | Read::Reserved(size)) = pacing.plan(0, Some(64));
+            size
+        })
+    }
+
     #[test]
-    fn cores_pace_adds_a_message_for_each_round_trip_lost_to_the_event_loop() {
-        let paced_sizes = |stalls_us: [u64; 6]| {
-            let mut pacing = Pacing::new(false, true);
-            stalls_us.map(|stall_us| {
-                let stall = Duration::from_micros(stall_us);
-                pacing.on_batch(BatchReport { stall, ..fast(1) });
-                let (Read::Blocking(size) | Read::Reserved(size)) = pacing.plan(0, Some(64));
-                size
-            })
-        };
-        assert_eq!(paced_sizes([0; 6]), [1; 6]);
-        assert_eq!(paced_sizes([400; 6]), [1, 1, 2, 1, 1, 2]);
-        assert_eq!(paced_sizes([40_000; 6]), [2; 6]);
-        // One long stall doesn't speed up the reads that follow it.
-        assert_eq!(paced_sizes([9_000_000, 0, 0, 0, 0, 0]), [2, 1, 1, 1, 1, 1]);
+    fn cores_pace_makes_up_for_time_that_core_would_not_have_lost() {
+        assert_eq!(paced_sizes(|_| [0, 0, 0]), [1; 6]);
+        assert_eq!(paced_sizes(|_| [0, 400, 0]), [1, 1, 2, 1, 1, 2]);
+        assert_eq!(paced_sizes(|_| [19_000, 20_001, 0]), [2; 6]);
+        assert_eq!(paced_sizes(|_| [0, 0, 1001]), [2; 6]);
+        assert_eq!(paced_sizes(|_| [0, 1001, 1001]), [3; 6]);
+    }
+
+    #[test]
+    fn cores_pace_ignores_waits_that_core_has_too_and_forgets_a_long_delay() {
+        assert_eq!(paced_sizes(|_| [20_000, 0, 0]), [1; 6]);
+        let once = |index| [0, if index == 0 { 9_000_000 } else { 0 }, 0];
+        assert_eq!(paced_sizes(once), [3, 1, 1, 1, 1, 1]);
+    }
+
+    #[test]
+    fn a_distant_broker_does_not_look_quiet_because_of_cores_pace() {
+        let mut pacing = Pacing::new(false, true);
+        pacing.on_batch(after_waiting(1));
+        for _ in 0..4 {
+            assert_eq!(pacing.plan(usize::MAX, Some(64)), Read::Blocking(1));
+            pacing.on_batch(after_waiting(1));
+        }
+        assert_eq!(pacing.plan(usize::MAX, Some(0)), Read::Blocking(2));
     }
 
     #[test]
