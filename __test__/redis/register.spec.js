@@ -203,38 +203,84 @@ describe('setDefaultManager()', () => {
         expect(await runProgram(source, [])).toEqual(success('{} []\n'));
     });
 
-    test.each([
-        ['on its own', []],
-        ['with the preload', ['--import', REGISTER]],
-    ])(
-        'works %s if core can only be imported, like 3.x under Jest on Node.js 22',
-        async (_, flags) => {
+    describe('with a core that is an ES module', () => {
+        /** Like 3.x under Jest on Node.js 22. */
+        const CANNOT_REQUIRE = '--no-experimental-require-module';
+        /** Like tsx, this gives `require` its own instance of each copy. */
+        const TWO_INSTANCES = ['--require', './loader.cjs'];
+
+        function installCore(folder) {
+            write(
+                `${folder}/@imqueue/core/package.json`,
+                '{ "type": "module", "exports": "./index.js" }',
+            );
+            write(
+                `${folder}/@imqueue/core/index.js`,
+                'export default { create: (_, options) => options };',
+            );
+        }
+
+        beforeEach(() => {
             // This package's own imports must find that core too, so it can't be a link.
             rmSync(place('app/node_modules/imqueue-udp-cluster'));
             copyPackage('app/node_modules/imqueue-udp-cluster');
+            installCore('app/node_modules');
             write(
-                'app/node_modules/@imqueue/core/package.json',
-                '{ "type": "module", "main": "index.js", "exports": "./index.js" }',
+                'app/node_modules/@imqueue/job/package.json',
+                '{ "type": "module", "exports": "./index.js" }',
             );
             write(
-                'app/node_modules/@imqueue/core/index.js',
-                'export default { create: (_, options) => options };',
+                'app/node_modules/@imqueue/job/index.js',
+                "export { default } from '@imqueue/core';",
+            );
+            write(
+                'app/loader.cjs',
+                `const { Module } = require('node:module');
+                const load = Module.prototype.require;
+                Module.prototype.require = function (id) {
+                    return id.includes('@imqueue/core/index') ? { default: { create() {} } } : load.call(this, id);
+                };`,
             );
             write(
                 'app/main.mjs',
-                `import IMQ from '@imqueue/core';
-            import { clusterOptions } from 'imqueue-udp-cluster';
-            import { setDefaultManager } from '${DEFAULT_MANAGER}';
-            const [manager] = clusterOptions().clusterManagers;
-            setDefaultManager(manager);
-            console.log(IMQ.create('Mail').clusterManagers[0] === manager);`,
+                `import { clusterOptions } from 'imqueue-udp-cluster';
+                import { setDefaultManager } from '${DEFAULT_MANAGER}';
+                import IMQ from '@imqueue/job';
+                const [manager] = clusterOptions().clusterManagers;
+                setDefaultManager(manager);
+                console.log(IMQ.create('Mail').clusterManagers[0] === manager);`,
             );
+        });
 
-            expect(await run('--no-experimental-require-module', ...flags, 'main.mjs')).toEqual(
-                success('true\n'),
-            );
-        },
-    );
+        test.each([[[CANNOT_REQUIRE]], [TWO_INSTANCES]])(
+            'reaches a single copy with %j',
+            async flags => {
+                expect(await run(...flags, 'main.mjs')).toEqual(success('true\n'));
+            },
+        );
+
+        test.each([
+            [[]],
+            [[CANNOT_REQUIRE, '--import', REGISTER]],
+            [[...TWO_INSTANCES, '--import', REGISTER]],
+        ])("reaches job's own copy with %j", async flags => {
+            installCore('app/node_modules/@imqueue/job/node_modules');
+
+            expect(await run(...flags, 'main.mjs')).toMatchObject({ code: 0, stdout: 'true\n' });
+        });
+
+        test.each([[[CANNOT_REQUIRE]], [TWO_INSTANCES]])(
+            "throws if job's own copy is out of reach with %j",
+            async flags => {
+                installCore('app/node_modules/@imqueue/job/node_modules');
+
+                expect(await run(...flags, 'main.mjs')).toMatchObject({
+                    code: 1,
+                    stderr: expect.stringMatching(/a second copy .*job.*preload/),
+                });
+            },
+        );
+    });
 
     test('a key file that dotenv sets too late stops the first queue', async () => {
         env = {};

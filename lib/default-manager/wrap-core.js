@@ -27,6 +27,8 @@ const MANAGER_METHODS = /** @type {const} */ (['init', 'remove', 'sendAndConfirm
 
 /** The `IMQ` classes whose `create` is already wrapped. @type {WeakSet<object>} */
 const wrapped = new WeakSet();
+/** The paths of the copies of core that have been imported and wrapped. @type {Set<string>} */
+const importedFiles = new Set();
 /**
  * The options that hold the process-wide manager. Unless the user sets one, it's created along with
  * the first queue. It stops when its last queue is destroyed, and restarts for the next one.
@@ -84,9 +86,44 @@ function findCores(entryPoint) {
 }
 
 /**
+ * Wraps every copy of core for an ES module that can't `await`. It can only import the copy that this
+ * package resolves, so the others have to be required.
+ *
+ * @param {any} imported - that copy
+ * @param {ClusterOptions} clusterOptions
+ * @throws {Error} with code `ERR_REGISTER` if the program could import a copy that we can't reach
+ */
+function wrapWithoutAwait(imported, clusterOptions) {
+    const [ownFile] = locate(CORE, __filename);
+    // Under a loader such as tsx, `import` and `require` return different instances of core.
+    const hasTwoInstances = tryRequire(ownFile).some(core => imqOf(core) !== imqOf(imported));
+
+    wrapCreate(imported, clusterOptions, 'default-manager');
+    importedFiles.add(ownFile);
+    for (const file of findCores('default-manager')) {
+        const [core] = tryRequire(file);
+
+        if (!importedFiles.has(file) && (!core || hasTwoInstances)) {
+            throw setupError(
+                'default-manager',
+                `a second copy of ${CORE} would not get the manager: ${file}. Keep only one (see ` +
+                    '`npm ls @imqueue/core`), or also preload imqueue-udp-cluster/register',
+            );
+        }
+        if (core) {
+            wrapCreate(core, clusterOptions, 'default-manager');
+        }
+    }
+}
+
+/** Returns the `IMQ` class of a core that was required or imported. */
+function imqOf(/** @type {any} */ core) {
+    return core.default?.default ?? core.default;
+}
+
+/**
  * Requires a copy of core from an ES module. Returns it in an array, which is empty if that fails:
- * core 3.x can't be required while it's being imported, or by Jest before Node.js 24. If something
- * is really wrong with it, importing it throws too.
+ * core 3.x can't be required while it's being imported, or by Jest before Node.js 24.
  *
  * @type {(file: string) => unknown[]}
  */
@@ -107,7 +144,7 @@ function tryRequire(file) {
  * @throws {Error} with code `ERR_REGISTER` if this version of core can't use a manager
  */
 function wrapCreate(core, clusterOptions, entryPoint) {
-    const IMQ = core.default?.default ?? core.default;
+    const IMQ = imqOf(core);
     const create = IMQ?.create;
     const advice = oldCoreAdvice();
 
@@ -193,4 +230,11 @@ function setupError(entryPoint, reason) {
     return withErrorCode(error, 'ERR_REGISTER');
 }
 
-module.exports = { findCores, setDefaultManager, tryRequire, wrapCreate };
+module.exports = {
+    findCores,
+    importedFiles,
+    setDefaultManager,
+    tryRequire,
+    wrapCreate,
+    wrapWithoutAwait,
+};
