@@ -32,8 +32,7 @@ function createClusterOptions(ClusterManager) {
             [VARIABLES]: env,
         };
         const isDisabled = readSwitch(env, 'DISABLE_CLUSTER_MANAGER');
-        const hasList = isDisabled ?? Boolean(env.REDIS_CLUSTER?.trim());
-        if (!hasList) {
+        if (!hasList(env)) {
             return { clusterManagers: [new ClusterManager(options)] };
         }
         const brokers = readRedisCluster(env);
@@ -49,6 +48,11 @@ function createClusterOptions(ClusterManager) {
 
         return { clusterManagers: [new ClusterManager({ ...options, brokers, port })] };
     };
+}
+
+/** Whether these variables give the manager a broker list. */
+function hasList(/** @type {Variables} */ env) {
+    return readSwitch(env, 'DISABLE_CLUSTER_MANAGER') ?? Boolean(env.REDIS_CLUSTER?.trim());
 }
 
 /** Reads an on/off variable. Returns `undefined` if it's unset or empty. */
@@ -98,4 +102,4 @@ function variableError(variable, problem) {
     return withErrorCode(new Error(`${variable} ${problem}`), `ERR_${variable}`);
 }
 
-exports.createClusterOptions = createClusterOptions;
+module.exports = { createClusterOptions, hasList };

@@ -3,6 +3,7 @@
 // A manager reads most of its environment variables once, when it's created. If the program loads
 // its `.env` file after that, the queues still get the password, but the manager keeps its defaults.
 
+const { hasList } = require('./cluster-options.js');
 const { VARIABLES, readSignatures, rejectMisspelledVariables } = require('./options.js');
 
 /** @import { GivenOptions, Settings, Variables } from './options.js' */
@@ -45,6 +46,8 @@ function watchVariables(given, settings, readEnv) {
             ),
         ]);
     const original = read();
+    const usesList = () => hasList(options[VARIABLES] ?? {});
+    const hadList = usesList();
 
     return logger => {
         const env = readEnv();
@@ -57,7 +60,7 @@ function watchVariables(given, settings, readEnv) {
             const line = `${name} was set after the manager was created, so it has no effect. ${ADVICE}`;
             const isUnsafe = name.startsWith('IMQ_FLEET_')
                 ? strengthOf(readSignatures(options, env)) > strengthOf(settings)
-                : BROKER_VARIABLES.includes(name);
+                : BROKER_VARIABLES.includes(name) && (hadList || usesList());
 
             if (isUnsafe) {
                 throw new RangeError(line);

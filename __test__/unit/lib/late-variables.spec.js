@@ -68,6 +68,7 @@ it.each([
 
 it.each([
     ['IMQ_AT_LEAST_ONCE', '1', fromVariables()],
+    ['DISABLE_CLUSTER_MANAGER', '0', fromVariables()],
     ['IMQ_CONCURRENCY', '10', fromVariables()],
     ['IMQ_SEND_INIT_TIMEOUT', '500', created()],
     ['IMQ_FLEET_SIGNATURES', 'warn', created({ keyFile: '/keys' })],

@@ -180,3 +180,18 @@ describe('the credentials function', () => {
         expect(await ask(() => Promise.reject(error))).toContain(error.message);
     });
 });
+
+it.each([
+    ['IMQ_FLEET_KEY_FILE', '/keys'],
+    ['IMQ_REDIS_TLS', '1'],
+])("doesn't connect if %s was set after the queue was created", async (name, value) => {
+    const { createQueue, natives } = setUp();
+    const queue = createQueue({ password: 'secret' });
+    const error = new RegExp(`^${name} .*set after .* Load your \\.env file`);
+
+    process.env[name] = value;
+
+    await expect(queue.start()).rejects.toThrow(error);
+    await expect(queue.send('Work', {})).rejects.toThrow(error);
+    expect(natives).toEqual([]);
+});
