@@ -19,8 +19,9 @@ function saturate(world, work = () => {}, turnMs = TURN_MS, schedule = setImmedi
         if (loop.isRunning) {
             loop.turns += 1;
             work();
-            block(turnMs);
+            // Schedule it first, so that a timer is overdue and leaves the loop no idle time.
             schedule(turn);
+            block(turnMs);
         }
     };
 
