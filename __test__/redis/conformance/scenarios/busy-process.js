@@ -54,7 +54,11 @@ async function expectToKeepUp(world, startTraffic) {
 }
 
 // A message waits for these at different points, so they cost us a different number of turns.
-for (const [phase, schedule] of Object.entries({ immediates: setImmediate, timers: setTimeout })) {
+// Either way, a read takes 40 ms.
+for (const [phase, schedule, turnMs] of [
+    ['immediates', setImmediate, 20],
+    ['timers', setTimeout, 40],
+]) {
     exports[`busy process: reads a backlog at core's pace while its ${phase} are busy`] = {
         brokers: 6,
         async run(world, ...brokers) {
@@ -67,7 +71,7 @@ for (const [phase, schedule] of Object.entries({ immediates: setImmediate, timer
             await world.expect('100 handlers are running', () => world.lost === 0);
             /** How many messages were still waiting at each turn. */
             const waiting = [];
-            const loop = saturate(world, () => waiting.push(world.lost), 20, schedule);
+            const loop = saturate(world, () => waiting.push(world.lost), turnMs, schedule);
 
             await Promise.all(brokers.map(broker => world.push(broker, 300)));
             const first = loop.turns;
@@ -85,7 +89,8 @@ for (const [phase, schedule] of Object.entries({ immediates: setImmediate, timer
             const pace = (waiting[first] - waiting[first + TURNS]) / (TURNS * brokers.length);
 
             world.checkAtLeast('messages per broker and turn', pace, 0.75);
-            world.checkAtMost('messages per broker and turn', pace, 1.5);
+            // It's near 1 on an idle machine. The reader also makes up for time spent descheduled.
+            world.checkAtMost('messages per broker and turn', pace, 1.75);
         },
     };
 }

@@ -21,6 +21,9 @@ const MODES = {
 
 const backlog = async (world, queue = 'Work') => sum(await onAll(world, 'LLEN', `imq:${queue}`));
 
+/** For handlers that send messages of their own, which `world.settle()` would take for a stall. */
+const allFinish = world => world.expectEqual('every message finishes', () => world.lost, 0, 60_000);
+
 /** Adds brokers with a 5 ms round trip, and leaves `count` messages on each. */
 async function distantBacklog(world, brokers, count) {
     for (let index = 0; index < brokers; index += 1) {
@@ -109,6 +112,7 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
             service.echo = message => world.call(client).then(() => message);
             await service.start();
             calls.forEach(call => call.then(world.receive));
+            await allFinish(world);
         },
     };
 }
@@ -134,6 +138,7 @@ exports['pace: jobs that each wait for a second job on their own queue all finis
         });
 
         await queue.start();
+        await allFinish(world);
     },
 };
 
