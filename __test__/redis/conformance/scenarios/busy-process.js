@@ -89,8 +89,7 @@ for (const [phase, schedule, turnMs] of [
             const pace = (waiting[first] - waiting[first + TURNS]) / (TURNS * brokers.length);
 
             world.checkAtLeast('messages per broker and turn', pace, 0.75);
-            // It's near 1 on an idle machine. The reader also makes up for time spent descheduled.
-            world.checkAtMost('messages per broker and turn', pace, 1.75);
+            world.checkAtMost('messages per broker and turn', pace, 1.5);
         },
     };
 }

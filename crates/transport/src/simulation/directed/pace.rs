@@ -107,9 +107,10 @@ fn replies_and_queues_with_concurrency_keep_their_full_batches() {
 }
 
 /// Returns how many messages start in ten rounds of an event loop that blocks for 30 ms at a time.
-fn starts_while_busy(batch_delay: u64) -> usize {
+/// It holds each batch for `batch_delay`, and then takes `batch_time` to start it.
+fn starts_while_busy(batch_delay: u64, batch_time: u64) -> usize {
     let mut fleet = backlogged(3, QUEUE, options(false));
-    fleet.batch_delay = batch_delay;
+    (fleet.batch_delay, fleet.batch_time) = (batch_delay, batch_time);
     fleet.started.clear();
     for (is_blocked, time) in [(true, 30), (false, TICK)].repeat(10) {
         fleet.is_blocked = is_blocked;
@@ -120,8 +121,18 @@ fn starts_while_busy(batch_delay: u64) -> usize {
 
 #[test]
 fn busy_event_loop_only_gets_larger_reads_if_it_is_slow_to_start_what_it_has_taken() {
-    assert!((30..=36).contains(&starts_while_busy(0)));
-    assert!((50..=70).contains(&starts_while_busy(20)));
+    assert!((30..=36).contains(&starts_while_busy(0, 0)));
+    assert!((50..=70).contains(&starts_while_busy(20, 0)));
+}
+
+#[test]
+fn one_long_wait_per_read_does_not_enlarge_it_since_core_has_that_wait_too() {
+    assert!((30..=45).contains(&starts_while_busy(30, 0)));
+}
+
+#[test]
+fn reading_ahead_does_not_also_get_larger_reads() {
+    assert!((50..=70).contains(&starts_while_busy(20, 2)));
 }
 
 #[test]

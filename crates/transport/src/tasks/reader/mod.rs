@@ -298,9 +298,9 @@ impl Reader {
 
     async fn settle_running(&mut self, next: Option<&mut Offer>) {
         if let Some((offer, mut report)) = self.running.take() {
-            let since = Instant::now();
+            let paused_at = next.is_none().then(Instant::now);
             report.delivery = self.deliverer.settle(offer, next).await;
-            report.pause = since.elapsed();
+            report.pause = paused_at.map_or(Duration::ZERO, |time| time.elapsed());
             self.pacing.on_batch(report);
         }
     }

@@ -83,7 +83,8 @@ pub(super) struct BatchReport {
     pub(super) pop_duration: Duration,
     /// Whether the batch timed out waiting for permits.
     pub(super) was_starved: bool,
-    /// How long the reader then waited for the event loop to finish the batch, instead of popping.
+    /// How long the reader then waited for the event loop to finish the batch. It's 0 if the reader
+    /// read ahead instead.
     pub(super) pause: Duration,
     pub(super) delivery: Delivery,
 }
@@ -220,16 +221,17 @@ impl Pacing {
         self.batch_size = wanted.min(fitting).clamp(1, self.max_batch_size());
     }
 
-    /// Core pops again as soon as its event loop sees a message. We wait until the handler has
-    /// started, which in a busy process is so much later that our next message misses a turn. To make
-    /// up for it, a read takes an extra message whenever the time that we've lost would have been
-    /// enough for one of core's reads.
+    /// A read has two steps: fetching a message until the event loop takes it, and starting its
+    /// handler. In a busy process, each can take a whole turn. Core fetches its next message during
+    /// the second step, so its read only lasts as long as the slower one. We do them in sequence, and
+    /// take an extra message whenever the time that we've lost adds up to one of core's reads.
     fn update_core_pace(&mut self, batch: &BatchReport) {
-        let lost = batch
+        let starting = batch
             .pause
             .min(batch.delivery.delay + batch.delivery.duration);
-        let core_read = batch.pop_duration + batch.pause - lost;
-        self.lag += lost;
+        let fetching = batch.pop_duration + batch.pause - starting;
+        let core_read = fetching.max(starting);
+        self.lag += fetching.min(starting);
         self.core_pace = 1;
         while self.lag > core_read && self.core_pace < MAX_CORE_PACE {
             self.lag -= core_read;
@@ -413,15 +415,16 @@ mod tests {
     fn cores_pace_makes_up_for_time_that_core_would_not_have_lost() {
         assert_eq!(paced_sizes(|_| [0, 0, 0]), [1; 6]);
         assert_eq!(paced_sizes(|_| [0, 400, 0]), [1, 1, 2, 1, 1, 2]);
-        assert_eq!(paced_sizes(|_| [19_000, 20_001, 0]), [2; 6]);
+        assert_eq!(paced_sizes(|_| [19_000, 20_000, 0]), [1, 2, 2, 2, 2, 2]);
         assert_eq!(paced_sizes(|_| [0, 0, 1001]), [2; 6]);
-        assert_eq!(paced_sizes(|_| [0, 1001, 1001]), [3; 6]);
+        assert_eq!(paced_sizes(|_| [0, 1000, 1001]), [3; 6]);
     }
 
     #[test]
-    fn cores_pace_ignores_waits_that_core_has_too_and_forgets_a_long_delay() {
+    fn cores_pace_ignores_waits_that_core_has_too_and_forgets_a_long_detour() {
         assert_eq!(paced_sizes(|_| [20_000, 0, 0]), [1; 6]);
-        let once = |index| [0, if index == 0 { 9_000_000 } else { 0 }, 0];
+        assert_eq!(paced_sizes(|_| [0, 20_000, 0]), [1; 6]);
+        let once = |index| [0, 0, if index == 0 { 9_000_000 } else { 0 }];
         assert_eq!(paced_sizes(once), [3, 1, 1, 1, 1, 1]);
     }
 
