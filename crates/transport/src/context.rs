@@ -58,6 +58,8 @@ pub(crate) struct Context {
     pub(crate) lease_table: RefCell<LeaseTable>,
     /// The batches that the event loop is still dispatching.
     pub(crate) batches: RefCell<BTreeMap<u64, OfferedBatch>>,
+    /// The total time that the event loop has spent on messages that weren't first in their batch.
+    pub(crate) batching_time: Cell<Duration>,
     /// Held while an event waits for a broker. The lock is fair, so events stay in order.
     pub(crate) publish_lock: Mutex<()>,
     pub(crate) waiting_event_bytes: Cell<usize>,
@@ -111,6 +113,7 @@ impl Context {
             receivers: RefCell::default(),
             lease_table: RefCell::new(lease_table),
             batches: RefCell::default(),
+            batching_time: Cell::default(),
             publish_lock: Mutex::default(),
             waiting_event_bytes: Cell::new(0),
             awaited_event_broker: Cell::default(),

@@ -98,6 +98,8 @@ pub(crate) struct Delivery {
     pub(crate) wait: Duration,
     /// How long it waited, even for other batches, after the event loop had taken it.
     pub(crate) delay: Duration,
+    /// How much [`Context::batching_time`] grew while the reader waited, for any queue.
+    pub(crate) batching_time: Duration,
 }
 
 /// Delivers one reader's messages from one broker.
@@ -176,6 +178,7 @@ impl Deliverer {
                 ..Delivery::default()
             };
         };
+        let earlier_batching = self.context.batching_time.get();
         let timely_answer = match offer.is_declined {
             false => select! {
                 biased;
@@ -195,8 +198,9 @@ impl Deliverer {
         if let Some(time) = offer.emptied_at.filter(|_| !offer.is_cut_short) {
             self.record_empty(time);
         }
-        let (delivery, ()) =
+        let (mut delivery, ()) =
             join(self.finish(offer, timely_answer), self.requeue(&unstarted)).await;
+        delivery.batching_time = self.context.batching_time.get() - earlier_batching;
         delivery
     }
 
@@ -223,6 +227,10 @@ impl Deliverer {
         self.receiver
             .admission
             .on_dispatched(started_count, duration);
+        if let Some(first) = duration.checked_div(started_count as u32) {
+            let total = &self.context.batching_time;
+            total.update(|time| time + (duration - first));
+        }
         let was_missed = timely_answer.is_none() && started_count == 0;
         let now = self.context.started_at.elapsed();
         let mut start_timeout = self.receiver.start_timeout.borrow_mut();
@@ -233,6 +241,7 @@ impl Deliverer {
             duration,
             wait: elapsed.saturating_sub(duration),
             delay,
+            ..Delivery::default()
         }
     }
 

@@ -106,16 +106,21 @@ fn replies_and_queues_with_concurrency_keep_their_full_batches() {
     }
 }
 
-/// Returns how many messages start in ten rounds of an event loop that blocks for 30 ms at a time.
-/// It holds each batch for `batch_delay`, and then takes `batch_time` to start it.
-fn starts_while_busy(batch_delay: u64, batch_time: u64) -> usize {
-    let mut fleet = backlogged(3, QUEUE, options(false));
-    (fleet.batch_delay, fleet.batch_time) = (batch_delay, batch_time);
+/// Forgets the started messages, and runs ten rounds of an event loop that blocks for 30 ms at a time.
+fn run_while_busy(fleet: &mut Fleet) {
     fleet.started.clear();
     for (is_blocked, time) in [(true, 30), (false, TICK)].repeat(10) {
         fleet.is_blocked = is_blocked;
         fleet.run(time);
     }
+}
+
+/// Returns how many messages a busy event loop starts if it holds each batch for `batch_delay`, and
+/// then takes `batch_time` to start it.
+fn starts_while_busy(batch_delay: u64, batch_time: u64) -> usize {
+    let mut fleet = backlogged(3, QUEUE, options(false));
+    (fleet.batch_delay, fleet.batch_time) = (batch_delay, batch_time);
+    run_while_busy(&mut fleet);
     fleet.started.len()
 }
 
@@ -133,6 +138,32 @@ fn one_long_wait_per_read_does_not_enlarge_it_since_core_has_that_wait_too() {
 #[test]
 fn reading_ahead_does_not_also_get_larger_reads() {
     assert!((50..=70).contains(&starts_while_busy(20, 2)));
+}
+
+#[test]
+fn waiting_behind_the_batches_of_other_queues_enlarges_the_reads() {
+    let [behind_singles, behind_batches] = [1, 5000].map(|concurrency| {
+        let mut fleet = backlogged(1, QUEUE, options(false));
+        let others = Vec::from_iter((0..12).map(|index| format!("imq:Other{index}")));
+        for queue in &others {
+            let options = QueueOptions {
+                concurrency: Some(concurrency),
+                ..options(false)
+            };
+            fleet.read(queue, options);
+        }
+        for queue in &others {
+            fleet.brokers[0].push(queue, &["other"; BACKLOG]);
+        }
+        fleet.batch_time = 4;
+        (0..2).for_each(|_| run_while_busy(&mut fleet));
+        let is_paced = |(_, packet): &&(u64, String)| packet != "other";
+        fleet.started.iter().filter(is_paced).count()
+    });
+    assert!(
+        2 * behind_batches > 3 * behind_singles,
+        "{behind_batches} and {behind_singles}"
+    );
 }
 
 #[test]

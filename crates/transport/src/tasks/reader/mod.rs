@@ -253,6 +253,7 @@ impl Reader {
                 pop_duration: popped_at - sent_at,
                 was_starved,
                 pause: Duration::ZERO,
+                has_read_ahead: false,
                 delivery: Delivery {
                     handled_count: count,
                     ..Delivery::default()
@@ -298,9 +299,10 @@ impl Reader {
 
     async fn settle_running(&mut self, next: Option<&mut Offer>) {
         if let Some((offer, mut report)) = self.running.take() {
-            let paused_at = next.is_none().then(Instant::now);
+            let since = Instant::now();
+            report.has_read_ahead = next.is_some();
             report.delivery = self.deliverer.settle(offer, next).await;
-            report.pause = paused_at.map_or(Duration::ZERO, |time| time.elapsed());
+            report.pause = since.elapsed();
             self.pacing.on_batch(report);
         }
     }

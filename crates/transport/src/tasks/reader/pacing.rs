@@ -16,6 +16,7 @@
 //! running handlers. Past that, the reader continues at *core's pace*. It never stops, since the
 //! running handlers may be waiting for a message that's still in the queue.
 
+use std::mem;
 use std::time::Duration;
 
 use crate::tasks::delivery::Delivery;
@@ -24,9 +25,11 @@ use crate::tasks::delivery::Delivery;
 const MAX_COUNT: usize = 64;
 /// Without `concurrency`, reads drop to core's pace once this many handlers are running.
 const BATCHING_LIMIT: usize = 64;
-/// The most messages that a read takes to keep up with core. A busy event loop costs us one extra
-/// read's worth of time, and moving delayed messages can cost another.
-const MAX_CORE_PACE: usize = 3;
+/// The most messages that a read takes to keep up with core. It normally needs three at most, but
+/// more while it waits behind the batches of another queue.
+const MAX_CORE_PACE: usize = 16;
+/// We assume that a read takes at least this long, which avoids dividing by zero.
+const SHORTEST_READ: Duration = Duration::from_micros(1);
 /// A batch stops at the message that takes it over this size, not counting its first message.
 pub(super) const MAX_BATCH_BYTES: usize = 128_000;
 /// A batch is fast if all its handlers start within this time. The limit is low because timers and
@@ -83,9 +86,10 @@ pub(super) struct BatchReport {
     pub(super) pop_duration: Duration,
     /// Whether the batch timed out waiting for permits.
     pub(super) was_starved: bool,
-    /// How long the reader then waited for the event loop to finish the batch. It's 0 if the reader
-    /// read ahead instead.
+    /// How long the reader then waited for the event loop to finish the batch, instead of popping.
     pub(super) pause: Duration,
+    /// Whether it had already popped the next batch by then.
+    pub(super) has_read_ahead: bool,
     pub(super) delivery: Delivery,
 }
 
@@ -101,10 +105,10 @@ pub(super) struct Pacing {
     /// about how quiet the queue is.
     is_held_to_one: bool,
     last_batch: Option<BatchReport>,
-    /// How many messages the next read needs to keep up with core.
-    core_pace: usize,
-    /// The time that we've lost to core, and that no read has made up for yet.
-    lag: Duration,
+    /// How many messages the next read needs to keep up with core. The fraction carries over.
+    core_pace: f64,
+    /// The time spent on delayed messages since the last batch.
+    detour: Duration,
     poll_interval: Duration,
 }
 
@@ -118,8 +122,8 @@ impl Pacing {
             quiet_reads: 0,
             is_held_to_one: false,
             last_batch: None,
-            core_pace: 1,
-            lag: Duration::ZERO,
+            core_pace: 1.0,
+            detour: Duration::ZERO,
             poll_interval: MIN_POLL_INTERVAL,
         }
     }
@@ -128,7 +132,8 @@ impl Pacing {
     /// a read that must not block. `running` counts the handlers of a queue without `concurrency`.
     pub(super) fn plan(&mut self, free_share: usize, running: Option<usize>) -> Read {
         let room = running.map_or(usize::MAX, |count| BATCHING_LIMIT.saturating_sub(count));
-        let size = self.batch_size.min(room.max(self.core_pace));
+        let floor = (self.core_pace as usize).clamp(1, MAX_CORE_PACE);
+        let size = self.batch_size.min(room.max(floor));
         self.is_held_to_one = size == 1 && self.batch_size > 1;
         let Some(last) = self.last_batch else {
             return Read::Blocking(1);
@@ -192,7 +197,7 @@ impl Pacing {
     /// Records time spent on delayed messages. Core moves those on another connection, so it doesn't
     /// slow down core's reads.
     pub(super) fn on_detour(&mut self, duration: Duration) {
-        self.lag += duration;
+        self.detour += duration;
     }
 
     pub(super) fn on_empty_read(&mut self) {
@@ -221,23 +226,27 @@ impl Pacing {
         self.batch_size = wanted.min(fitting).clamp(1, self.max_batch_size());
     }
 
+    /// Estimates how many messages core would have read in the time that this batch took.
+    ///
     /// A read has two steps: fetching a message until the event loop takes it, and starting its
-    /// handler. In a busy process, each can take a whole turn. Core fetches its next message during
-    /// the second step, so its read only lasts as long as the slower one. We do them in sequence, and
-    /// take an extra message whenever the time that we've lost adds up to one of core's reads.
+    /// handler. In a busy process, each can take a whole turn. Unless we read ahead, we do them in
+    /// sequence, while core overlaps them, so its read only lasts as long as the slower one. Its
+    /// turns are also shorter, since it never starts a whole batch in one.
     fn update_core_pace(&mut self, batch: &BatchReport) {
-        let starting = batch
-            .pause
-            .min(batch.delivery.delay + batch.delivery.duration);
-        let fetching = batch.pop_duration + batch.pause - starting;
-        let core_read = fetching.max(starting);
-        self.lag += fetching.min(starting);
-        self.core_pace = 1;
-        while self.lag > core_read && self.core_pace < MAX_CORE_PACE {
-            self.lag -= core_read;
-            self.core_pace += 1;
-        }
-        self.lag = self.lag.min(core_read);
+        let delivery = batch.delivery;
+        let total = (batch.pop_duration + batch.pause).max(SHORTEST_READ);
+        let slower_step = if batch.has_read_ahead {
+            total
+        } else {
+            let fetching = total - batch.pause.min(delivery.delay + delivery.duration);
+            fetching.max(delivery.delay + delivery.duration / batch.count as u32)
+        };
+        let batching_share = delivery.batching_time.div_duration_f64(total).min(1.0);
+        let core_read = slower_step
+            .mul_f64(1.0 - batching_share)
+            .clamp(batch.pop_duration.max(SHORTEST_READ), total);
+        let elapsed = total + mem::take(&mut self.detour);
+        self.core_pace = self.core_pace.fract() + elapsed.div_duration_f64(core_read);
     }
 
     fn max_batch_size(&self) -> usize {
@@ -262,6 +271,7 @@ mod tests {
             pop_duration: Duration::from_millis(1),
             was_starved: false,
             pause: Duration::ZERO,
+            has_read_ahead: false,
             delivery: Delivery {
                 handled_count: count,
                 ..Delivery::default()
@@ -402,7 +412,7 @@ mod tests {
         let mut pacing = Pacing::new(false, true);
         std::array::from_fn(|index| {
             let [unseen, delay, detour] = times(index).map(Duration::from_micros);
-            let mut batch = fast(2);
+            let mut batch = fast(MAX_COUNT);
             (batch.pause, batch.delivery.delay) = (unseen + delay, delay);
             pacing.on_detour(detour);
             pacing.on_batch(batch);
@@ -414,10 +424,10 @@ mod tests {
     #[test]
     fn cores_pace_makes_up_for_time_that_core_would_not_have_lost() {
         assert_eq!(paced_sizes(|_| [0, 0, 0]), [1; 6]);
-        assert_eq!(paced_sizes(|_| [0, 400, 0]), [1, 1, 2, 1, 1, 2]);
-        assert_eq!(paced_sizes(|_| [19_000, 20_000, 0]), [1, 2, 2, 2, 2, 2]);
-        assert_eq!(paced_sizes(|_| [0, 0, 1001]), [2; 6]);
-        assert_eq!(paced_sizes(|_| [0, 1000, 1001]), [3; 6]);
+        assert_eq!(paced_sizes(|_| [0, 410, 0]), [1, 1, 2, 1, 2, 1]);
+        assert_eq!(paced_sizes(|_| [19_000, 20_000, 0]), [2; 6]);
+        assert_eq!(paced_sizes(|_| [0, 0, 1000]), [2; 6]);
+        assert_eq!(paced_sizes(|_| [0, 1000, 1000]), [3; 6]);
     }
 
     #[test]
@@ -425,7 +435,34 @@ mod tests {
         assert_eq!(paced_sizes(|_| [20_000, 0, 0]), [1; 6]);
         assert_eq!(paced_sizes(|_| [0, 20_000, 0]), [1; 6]);
         let once = |index| [0, 0, if index == 0 { 9_000_000 } else { 0 }];
-        assert_eq!(paced_sizes(once), [3, 1, 1, 1, 1, 1]);
+        assert_eq!(paced_sizes(once), [MAX_CORE_PACE, 1, 1, 1, 1, 1]);
+    }
+
+    #[test]
+    fn cores_pace_makes_up_for_waiting_behind_batches_but_stays_at_one_per_round_trip() {
+        let size = |pause_ms, batching_ms| {
+            let mut pacing = Pacing::new(false, true);
+            let mut batch = fast(MAX_COUNT);
+            batch.pause = Duration::from_millis(pause_ms);
+            batch.delivery.batching_time = Duration::from_millis(batching_ms);
+            pacing.on_batch(batch);
+            pacing.plan(usize::MAX, Some(64))
+        };
+        assert_eq!(size(7, 0), Read::Blocking(1));
+        assert_eq!(size(7, 6), Read::Blocking(4));
+        assert_eq!(size(7, 100), Read::Blocking(8));
+        assert_eq!(size(40, 40), Read::Blocking(MAX_CORE_PACE));
+    }
+
+    #[test]
+    fn cores_pace_makes_up_for_a_round_trip_that_core_overlaps_with_its_handlers() {
+        let mut pacing = Pacing::new(false, true);
+        let mut batch = fast(3);
+        batch.pause = Duration::from_millis(3);
+        batch.delivery.duration = batch.pause;
+        batch.delivery.batching_time = Duration::from_millis(2);
+        pacing.on_batch(batch);
+        assert_eq!(pacing.plan(usize::MAX, Some(64)), Read::Blocking(4));
     }
 
     #[test]
