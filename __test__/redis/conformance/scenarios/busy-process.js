@@ -53,8 +53,7 @@ async function expectToKeepUp(world, startTraffic) {
     world.checkAtMost('nothing waits for more than 8 turns', longest, 8);
 }
 
-// A message waits for these at different points, so they cost us a different number of turns.
-// Either way, a read takes 40 ms.
+// A message waits for these at different points in a turn.
 for (const [phase, schedule, turnMs] of [
     ['immediates', setImmediate, 20],
     ['timers', setTimeout, 40],

@@ -6,8 +6,10 @@
 const { once } = require('node:events');
 const { createInterface } = require('node:readline');
 
+const { Redis } = require('ioredis');
+
 const { sum, times } = require('../../../../harness/helpers.js');
-const { sleep } = require('../../../../harness/wait.js');
+const { block, sleep } = require('../../../../harness/wait.js');
 const { SAFE, onAll, scenario } = require('./helpers.js');
 
 /** The most messages in one read, and the number of running handlers at which batching stops. */
@@ -39,27 +41,32 @@ function createWorker(world, options, handler) {
     return world.createQueue('Work', options).removeAllListeners('message').on('message', handler);
 }
 
-/** A pool of 10 database connections, where a query fails if `maxWaiting` are already waiting. */
-function createPool(maxWaiting) {
+/**
+ * Returns a function that runs a query on one of the `free` connections, which are functions too. It
+ * returns false instead if `maxWaiting` queries are already waiting for one.
+ */
+function createPool(free, maxWaiting) {
     const waiting = [];
-    let free = 10;
 
     return async function query() {
-        if (free > 0) {
-            free -= 1;
-        } else if (waiting.length < maxWaiting) {
-            await new Promise(resolve => waiting.push(resolve));
-        } else {
+        if (waiting.length >= maxWaiting) {
             return false;
         }
-        await sleep(5);
+        const connection = free.pop() ?? (await new Promise(resolve => waiting.push(resolve)));
+
+        await connection();
         if (waiting.length > 0) {
-            waiting.shift()();
+            waiting.shift()(connection);
         } else {
-            free += 1;
+            free.push(connection);
         }
         return true;
     };
+}
+
+/** Uses the CPU, for times that are too short for `block()`. */
+function compute(ms) {
+    for (const end = performance.now() + ms; performance.now() < end;);
 }
 
 for (const [mode, { manager, options }] of Object.entries(MODES)) {
@@ -67,7 +74,10 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
         brokers: 0,
         manager,
         async run(world) {
-            const query = createPool(4 * BATCH);
+            const query = createPool(
+                times(10, () => () => sleep(5)),
+                4 * BATCH,
+            );
 
             await distantBacklog(world, 3, 1000);
             await createWorker(world, options, async job => {
@@ -75,6 +85,66 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
                     world.receive(job);
                 }
             }).start();
+        },
+    };
+
+    exports[`pace: handlers that compute and then query don't exhaust a pool (${mode})`] = {
+        brokers: 1,
+        manager,
+        async run(world, broker) {
+            // The broker doubles as the database, so that a loaded machine stalls both or neither.
+            const clients = times(10, () => new Redis(broker.port, broker.host));
+            const connections = clients.map(client => () => client.get('row'));
+            const query = createPool(connections, 4 * BATCH);
+
+            world.defer(() => clients.forEach(client => client.disconnect()));
+            await Promise.all(connections.map(connection => connection()));
+            await world.push(broker, 4000);
+            await createWorker(world, options, async job => {
+                compute(0.5);
+                // A connection finishes one query per turn, so the pool finishes two jobs at most.
+                for (let count = 0; count < 5; count += 1) {
+                    world.check('a query gets a connection', await query());
+                }
+                world.receive(job);
+            }).start();
+        },
+    };
+
+    exports[`pace: past the limit, a broker never starts two messages in one turn (${mode})`] = {
+        brokers: 3,
+        manager,
+        async run(world, ...brokers) {
+            const COUNT = 300;
+            const finishers = [];
+            const lastTurns = [];
+            let turn = 0;
+            let immediate;
+
+            // Each turn is long enough for every reader to pop its next message.
+            (function nextTurn() {
+                turn += 1;
+                immediate = setImmediate(nextTurn);
+                block(2);
+            })();
+            for (const broker of brokers) {
+                await world.push(broker, COUNT);
+            }
+            await createWorker(world, options, job => {
+                const broker = Math.floor((job.number - 1) / COUNT);
+
+                // Each broker can still deliver the batch that it was reading at the limit.
+                if (finishers.length >= BATCH && (job.number - 1) % COUNT >= 2 * BATCH) {
+                    world.checkAbove('the turn of each start', turn, lastTurns[broker]);
+                }
+                lastTurns[broker] = turn;
+                compute(0.5);
+                world.receive(job);
+                return new Promise(resolve => finishers.push(resolve));
+            }).start();
+            await allFinish(world);
+            clearImmediate(immediate);
+            finishers.forEach(finish => finish());
         },
     };
 
@@ -193,3 +263,81 @@ exports['pace: a killed consumer loses no more messages than its concurrency'] =
     },
     { brokers: 3, inFlight: 10, settleTimeout: 1000 },
 );
+
+/** What a worker does right after its 100th job has finished. */
+const ENDINGS = {
+    'stop()': 'queue.stop()',
+    'destroy()': 'queue.destroy()',
+    SIGTERM: `process.kill(process.pid, 'SIGTERM')`,
+    'process.exit()': 'process.exit()',
+    'a blocked event loop': 'block(120_000)',
+};
+
+/**
+ * Starts a worker that reads at core's pace, because its first 64 handlers never finish. Its turns
+ * are so long that it's always holding a message from each broker.
+ */
+async function startPacedWorker(world, ending, settings) {
+    const packet = index => JSON.stringify({ id: `hangs-${index}`, message: { hangs: true } });
+
+    await world.fleet.brokers[0].call('LPUSH', 'imq:Work', ...times(BATCH, packet));
+    const child = world.process(
+        `const block = ${block};
+        let [finished, hanging] = [0, 0];
+        const keepBusy = () => (block(5), setImmediate(keepBusy).unref());
+
+        process.channel.ref();
+        await queue.on('message', ({ hangs, number }) => {
+            if (hangs) {
+                if (++hanging === ${BATCH}) process.send('paced', keepBusy);
+                return new Promise(() => {});
+            }
+            require('node:fs').writeSync(1, number + '\\n');
+            if (++finished === 100) process.nextTick(() => ${ending});
+        }).start();`,
+        { ...settings, name: 'Work' },
+    );
+
+    await once(child, 'message');
+    return child;
+}
+
+for (const [mode, settings] of Object.entries(MODES)) {
+    for (const [name, ending] of Object.entries(ENDINGS)) {
+        exports[`pace: a held message runs once or is requeued in order on ${name} (${mode})`] =
+            scenario(
+                async (world, ...brokers) => {
+                    const COUNT = 500;
+                    const child = await startPacedWorker(world, ending, settings);
+                    const started = [];
+                    const waiting = async broker =>
+                        (await broker.call('LRANGE', 'imq:Work', 0, -1))
+                            .flatMap(packet => JSON.parse(packet).message.number ?? [])
+                            .toReversed();
+
+                    createInterface(child.stdout).on('line', line => {
+                        started.push(Number(line));
+                        world.receive({ number: Number(line) });
+                    });
+                    await Promise.all(brokers.map(broker => world.push(broker, COUNT)));
+                    await world.expectAtLeast('100 jobs finish', () => started.length, 100);
+                    for (const [index, broker] of brokers.entries()) {
+                        const pushed = times(COUNT, offset => index * COUNT + offset + 1);
+
+                        await world.expectEqual(
+                            'the jobs that have not run are in Redis, in order',
+                            async () => [
+                                ...started.filter(number => pushed.includes(number)),
+                                ...(await waiting(broker)),
+                            ],
+                            pushed,
+                        );
+                    }
+                    const receive = job => job.hangs || world.receive(job);
+
+                    await createWorker(world, settings.options, receive).start();
+                },
+                { manager: settings.manager },
+            );
+    }
+}

@@ -143,7 +143,7 @@ class FakeTransport {
         const ids = packets.map(() => ++this.#lastId);
 
         this.#unstarted.set(batch, [...ids]);
-        await this.emit('onMessages', receiver, batch, ENDPOINT, packets, sinceEmptyMs);
+        await this.emit('onMessages', receiver, batch, ENDPOINT, packets, sinceEmptyMs, null);
         return ids;
     }
 

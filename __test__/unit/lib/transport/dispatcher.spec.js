@@ -19,7 +19,7 @@ beforeEach(() => {
 });
 
 function dispatch(...packets) {
-    dispatcher.add(reader, BATCH, SOURCE, packets);
+    dispatcher.add(reader, BATCH, SOURCE, packets, null);
     return settle();
 }
 
@@ -31,14 +31,14 @@ it('claims and delivers each message in order, then reports the batch as finishe
         ['a', SOURCE, 0],
         ['b', SOURCE, 1],
     ]);
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, 0]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0]]);
 });
 
 it('stays busy until the last batch finishes', async () => {
     const wasIdle = [];
 
     reader.receive.mockImplementation(() => wasIdle.push(dispatcher.isIdle));
-    dispatcher.add(reader, BATCH - 1, SOURCE, ['a']);
+    dispatcher.add(reader, BATCH - 1, SOURCE, ['a'], null);
     await dispatch('b');
 
     expect(wasIdle).toEqual([false, false]);
@@ -58,18 +58,18 @@ it.each([
         await dispatch('a', 'b', 'c');
 
         expect(native.startNext).toHaveBeenCalledTimes(started);
-        expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, blockedMs]]);
+        expect(native.dispatched.mock.calls).toEqual([[BATCH, blockedMs]]);
     },
 );
 
-it("measures a batch's time limit from when its first message starts, and reports the delay", async () => {
+it("measures a batch's time limit from when its first message starts", async () => {
     reader.receive.mockImplementation(() => jest.advanceTimersByTime(30));
     const done = dispatch('a', 'b', 'c');
 
     jest.advanceTimersByTime(1000);
     await done;
     expect(reader.receive).toHaveBeenCalledTimes(2);
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 1000, 60]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 60]]);
 });
 
 it.each([
@@ -80,7 +80,7 @@ it.each([
     await dispatch('a', 'b', 'c');
 
     expect(reader.receive).toHaveBeenCalledTimes(1);
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, 0]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0]]);
 });
 
 it('claims nothing for a reader that has closed', async () => {
@@ -88,5 +88,43 @@ it('claims nothing for a reader that has closed', async () => {
     await dispatch('a');
 
     expect(native.startNext).not.toHaveBeenCalled();
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, 0]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0]]);
+});
+
+describe('a batch that follows another', () => {
+    const nextTurn = () => new Promise(resolve => setImmediate(resolve));
+    const started = () => reader.receive.mock.calls.map(([packet]) => packet);
+
+    it('is held until the next turn, without holding up other batches', async () => {
+        dispatcher.add(reader, 1, SOURCE, ['a'], null);
+        dispatcher.add(reader, 2, SOURCE, ['b'], 1);
+        dispatcher.add(reader, 3, SOURCE, ['other'], null);
+
+        await nextTurn();
+        expect(started()).toEqual(['a', 'other']);
+        dispatcher.add(reader, 4, SOURCE, ['c'], 2);
+        await nextTurn();
+        expect(started()).toEqual(['a', 'other', 'b']);
+        await nextTurn();
+        expect(started()).toEqual(['a', 'other', 'b', 'c']);
+        expect(dispatcher.isIdle).toBe(true);
+    });
+
+    it("isn't held if that one has already finished", async () => {
+        await dispatch('a');
+        dispatcher.add(reader, BATCH + 1, SOURCE, ['b'], BATCH);
+
+        await nextTurn();
+        expect(started()).toEqual(['a', 'b']);
+    });
+
+    it('is reported as finished if the reader stops while it is held', async () => {
+        dispatcher.add(reader, 1, SOURCE, ['a'], null);
+        dispatcher.add(reader, 2, SOURCE, ['b'], 1);
+        reader.wantsMore = () => false;
+
+        await settle();
+        expect(native.startNext).not.toHaveBeenCalled();
+        expect(native.dispatched.mock.calls.map(([id]) => id)).toEqual([1, 2]);
+    });
 });

@@ -112,6 +112,8 @@ pub(super) struct Process {
     /// When the last of its fixed-duration handlers finishes.
     pub(super) busy_until: Cell<Time>,
     blocked_until: Cell<Time>,
+    /// The unfinished batches, each with the paced read that it's holding up, if any.
+    batches: RefCell<BTreeMap<u64, Option<LocalBoxFuture<'static, ()>>>>,
     is_destroyed: Cell<bool>,
     /// Whether the process is exiting. Handlers don't run during the exit hook.
     is_exiting: Cell<bool>,
@@ -139,6 +141,7 @@ impl Process {
             tasks,
             busy_until: Cell::default(),
             blocked_until: Cell::default(),
+            batches: RefCell::default(),
             is_destroyed: Cell::new(false),
             is_exiting: Cell::new(false),
             last_seq: Cell::new(0),

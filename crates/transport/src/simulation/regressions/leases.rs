@@ -16,6 +16,18 @@ fn rollout_with_long_handlers_does_not_delay_quick_calls() {
 
 #[test]
 #[ignore = "slow: run `npm run test:simulation`"]
+fn paced_services_work_off_a_burst_and_survive_a_rollout() {
+    Case {
+        // The long calls take both services past the limit, and the blocking ones pile up.
+        calls: [calls(160, 30), vec![Work::Blocks(ms(40)); 80]].concat(),
+        faults: rollouts(1),
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+#[ignore = "slow: run `npm run test:simulation`"]
 fn repeated_broker_partitions_do_not_count_as_failures() {
     let faults = vec![(Fault::CutBroker(BROKERS[0], seconds(8)), seconds(9)); 2];
     Case {
