@@ -23,8 +23,8 @@ const ADVICE = 'Load your .env file before you create the manager';
  * @param {Settings} settings
  * @param {() => Variables} readEnv
  * @returns {(logger: import('./util/logger.js').ThrottledLogger) => void} a function that checks
- *     whether any have been set since. It throws a `RangeError` if the manager could then trust the
- *     wrong brokers, and otherwise logs a warning
+ *     whether any have been set since. It throws a `RangeError` if one came too late to turn on
+ *     signatures or choose the brokers, and otherwise logs a warning
  */
 function watchVariables(given, settings, readEnv) {
     const options = { ...given };
@@ -57,10 +57,15 @@ function watchVariables(given, settings, readEnv) {
             if (!value || value === original.get(name)) {
                 continue;
             }
-            const line = `${name} was set after the manager was created, so it has no effect. ${ADVICE}`;
+            // A secret store can refresh a variable in a service that's been running for days.
+            const isRefresh =
+                BROKER_VARIABLES.includes(name) && Boolean(original.get(name)?.trim());
+            const line = isRefresh
+                ? `${name} has changed, but the manager keeps the value that it was created with`
+                : `${name} was set after the manager was created, so it has no effect. ${ADVICE}`;
             const isUnsafe = name.startsWith('IMQ_FLEET_')
                 ? strengthOf(readSignatures(options, env)) > strengthOf(settings)
-                : BROKER_VARIABLES.includes(name) && (hadList || usesList());
+                : BROKER_VARIABLES.includes(name) && !isRefresh && (hadList || usesList());
 
             if (isUnsafe) {
                 throw new RangeError(line);

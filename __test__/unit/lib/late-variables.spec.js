@@ -43,6 +43,7 @@ it.each(
             { ...KEYS, IMQ_FLEET_SIGNATURES: 'warn' },
         ],
         ['a list', fromVariables(), LIST],
+        ['a list that was blank', fromVariables(), LIST, { REDIS_CLUSTER: ' ' }],
         [
             'the switch that turns off heartbeats',
             fromVariables(),
@@ -80,6 +81,22 @@ it.each([
     expect(fake.logger.warn.mock.calls).toEqual([
         [expect.stringMatching(`${name} was set after .*\\[settingIgnored]`)],
     ]);
+});
+
+it.each([
+    ['REDIS_CLUSTER', 'redis://:secret@10.0.0.1:6379', LIST],
+    ['DISABLE_CLUSTER_MANAGER', '0', { ...LIST, DISABLE_CLUSTER_MANAGER: '1' }],
+    ['DISABLE_CLUSTER_MANAGER', '1', { ...LIST, DISABLE_CLUSTER_MANAGER: '0' }],
+])('only warns, once and without the value, if %s changes to %s', (name, value, early) => {
+    const attach = setLate(fromVariables(), { [name]: value }, early);
+
+    attach();
+    attach();
+    expect(manager.clusters).toHaveLength(2);
+    expect(fake.logger.warn.mock.calls).toEqual([
+        [expect.stringMatching(`${name} has changed, but the manager keeps .*\\[settingIgnored]`)],
+    ]);
+    expect(fake.logger.warn.mock.calls[0][0]).not.toContain(value);
 });
 
 it.each([
