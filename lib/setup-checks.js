@@ -18,8 +18,8 @@ const UNUSED_ADVICE =
     'Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
     ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
     ' @imqueue/job has no such option: call setDefaultManager() from' +
-    ' imqueue-udp-cluster/default-manager before you create its queues, remove their `cluster`' +
-    ' option, and keep it and core out of any bundle.' +
+    " imqueue-udp-cluster/default-manager in a setup.js, add `import './setup.js'` to every module" +
+    ' that creates a queue, remove the `cluster` option, and keep job and core out of any bundle.' +
     ' If the manager only watches the fleet, set `passive: true`';
 
 /** How long `ready()` waits for a queue to start before warning that none has. */

@@ -11,6 +11,7 @@ const {
 } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
+const { transpileModule } = require('typescript');
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { corePath } = require('../../harness/imqueue.js');
@@ -313,7 +314,7 @@ describe('setDefaultManager()', () => {
     });
 
     test.each([
-        ['await echo()', /default-manager failed: queue Echo was created before .*setup\.js/],
+        ['await echo()', /queue Echo was created before .*setup\.js.* every module/],
         ['setDefaultManager(createManager())', /already called .*Call it once/],
     ])('throws an error that names the fix after %s', async (first, message) => {
         const { code, stderr } = await runProgram(
@@ -420,6 +421,37 @@ describe('the recipe in imqueue-job.md', () => {
             stdout: expect.stringMatching(/^ready$/m),
         });
     });
+
+    test.each([
+        ['publisher', PUBLISHER],
+        ['worker', WORKER],
+    ])(
+        "the %s's imports give it the manager if setup.js awaits and `manager` is unused",
+        async (_, code) => {
+            const imports = adapt(code)
+                .match(/^import .*/gm)
+                .join('\n');
+            const [queueClass] = code.match(/JobQueue\w+/);
+            // TypeScript drops the imports that nothing uses.
+            const { outputText } = transpileModule(
+                `${imports}
+                export const queue = new ${queueClass}({ name: 'Mail' });`,
+                { compilerOptions: { module: 'esnext' } },
+            );
+
+            write('app/setup.js', `await new Promise(setImmediate);\n${adapt(SETUP)}`);
+            write('app/mail.js', outputText);
+            write(
+                'app/main.js',
+                `import './mail.js';
+                import { manager } from './setup.js';
+                console.log(manager.clusters.length);
+                process.exit();`,
+            );
+
+            expect(await run('main.js')).toEqual(success('1\n'));
+        },
+    );
 
     test('the setup.js in hosts.md can run twice, as it does in Next.js', async () => {
         const [setup] = readSource('docs/hosts.md').match(/\/\/ setup\.js.*?(?=```)/s);

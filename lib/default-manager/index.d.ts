@@ -10,8 +10,8 @@ import type { RustUDPClusterManager } from '../../index.js';
 /**
  * Sets the manager for queues that have no Redis address or manager of their own.
  *
- * Call it in a module of its own, such as `setup.js`, and import that before anything that creates
- * a queue. A queue that's created before this module is imported uses `localhost:6379` instead.
+ * Call it in a module of its own, such as `setup.js`, and add `import './setup.js'` to every module
+ * that creates a queue. Without that line, a queue can silently use `localhost:6379` instead.
  *
  * The default can't be replaced, even after it's destroyed: it restarts for the next queue. Passing
  * the same manager again does nothing. Each worker thread and Jest test file has its own default.

@@ -52,7 +52,7 @@ function setDefaultManager(manager) {
                       'and import that manager wherever you need it'
                 : `queue ${createdFor} was created before setDefaultManager(), so it already has ` +
                       'a different manager. Move the call to its own module, such as setup.js, ' +
-                      'and import that before anything that creates a queue',
+                      "and add `import './setup.js'` to every module that creates a queue",
         );
     }
     shared = { clusterManagers: [manager] };

@@ -350,7 +350,7 @@ describe('a manager with custom clusters', () => {
         await unused.destroy();
 
         expect(fake.logger.warn.mock.calls).toEqual([
-            [expect.stringMatching(/default-manager.*bundle.*\[managerUnused]$/)],
+            [expect.stringMatching(/default-manager.*every module.*bundle.*\[managerUnused]$/)],
         ]);
     });
 
