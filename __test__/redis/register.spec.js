@@ -510,6 +510,38 @@ test("uses a global command's core, not the one in the current directory", async
     expect(await run('--import', REGISTER, '../bin/imq')).toEqual(success('ClusteredRedisQueue\n'));
 });
 
+describe('if a deploy has deleted the working directory', () => {
+    // Node.js remembers its working directory until the next chdir().
+    const DELETE = `
+        require('node:fs').mkdirSync('old');
+        process.chdir('old');
+        require('node:fs').rmdirSync('../old');`;
+
+    test.each([
+        `require('${DEFAULT_MANAGER}')`,
+        `await import('${DEFAULT_MANAGER}')`,
+        `require('${REGISTER}')`,
+        `await import('${REGISTER}')`,
+        `process.argv.length = 1; require('${REGISTER}')`,
+        `process.argv[1] = 'main.js'; require('${REGISTER}')`,
+    ])('queues get the manager after %s', async load => {
+        // Without a main script, this package must resolve the same core, so it can't be a link.
+        rmSync(place('app/node_modules/imqueue-udp-cluster'));
+        copyPackage('app/node_modules/imqueue-udp-cluster');
+
+        expect(await runProgram(`${DELETE} ${load}; await echo();`, [])).toEqual(
+            success('hello\n'),
+        );
+    });
+
+    test("the error still says that core isn't installed", async () => {
+        copyPackage('copy');
+        write('app/main.js', `${DELETE} require('../copy/lib/register');`);
+
+        expect((await run('main.js')).stderr).toContain('@imqueue/core is not installed');
+    });
+});
+
 test.each([
     ['1.15.0', /register failed: @imqueue\/core 1\.15\.0 is loaded.*overrides/],
     ['9.0.0', /register failed: .* does not export IMQ\.create/],

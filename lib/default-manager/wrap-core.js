@@ -68,7 +68,7 @@ function setDefaultManager(manager) {
 function findCores(entryPoint) {
     // Try the main script first, since a globally installed program has its own copy of core. If
     // that's a launcher such as npm or PM2, fall back to the working directory.
-    const places = [mainScript(), join(process.cwd(), 'package.json'), __filename];
+    const places = [mainScript(), join(workingDirectory(), 'package.json'), __filename];
 
     for (const place of places) {
         const users = USERS_OF_CORE.flatMap(name => locate(name, place));
@@ -80,7 +80,7 @@ function findCores(entryPoint) {
     }
     throw setupError(
         entryPoint,
-        `${CORE} is not installed for ${places[0]} or in ${process.cwd()}. Add it to your ` +
+        `${CORE} is not installed for ${places[0]} or in ${workingDirectory()}. Add it to your ` +
             "service's dependencies. In a bundle, pass clusterOptions() to your queues instead",
     );
 }
@@ -202,9 +202,18 @@ function withManager(queueName, options, clusterOptions) {
     return { ...options, ...credentials, ...shared };
 }
 
+/** Falls back to this folder, because `process.cwd()` throws if a deploy has deleted that one. */
+function workingDirectory() {
+    try {
+        return process.cwd();
+    } catch {
+        return __dirname;
+    }
+}
+
 /** Returns the main script's real path, since a global package's command is a symlink. */
 function mainScript() {
-    const script = resolve(process.argv[1] ?? 'package.json');
+    const script = resolve(workingDirectory(), process.argv[1] ?? 'package.json');
 
     return locate(script, script)[0] ?? script;
 }

@@ -122,6 +122,17 @@ scenario(
 );
 
 scenario(
+    'doctor still runs its checks in a directory that has been deleted',
+    async ({ run }) => {
+        const within = ['sh', '-c', 'cd "$(mktemp -d)" && rmdir "$PWD" && exec "$@"', 'sh'];
+        const { stdout } = await run(['doctor'], { within });
+
+        expect(stdout).toMatch(/core is not installed in this directory/);
+    },
+    { brokers: 1, isListed: true },
+);
+
+scenario(
     'the tables and metrics count batches and label them as such',
     async ({ brokers, run, serve }) => {
         await brokers[0].call('LPUSH', 'imq:Orders', 1, 2, 3);

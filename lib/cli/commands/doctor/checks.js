@@ -96,9 +96,10 @@ function checks(facts) {
 
 /** Checks the version of core that rpc would load here, or the top-level one if there's no rpc. */
 function* checkCore() {
-    const here = createRequire(resolve('index.js'));
+    // This throws if a deploy has deleted the working directory.
+    const here = () => createRequire(resolve('index.js'));
 
-    for (const find of [() => createRequire(here.resolve('@imqueue/rpc')), () => here]) {
+    for (const find of [() => createRequire(here().resolve('@imqueue/rpc')), here]) {
         try {
             const { version } = find()('@imqueue/core/package.json');
             if (isOlder(version, OLDEST_CORE)) {
