@@ -6,6 +6,7 @@
 
 /// <reference types="node" />
 
+// @ts-ignore With `"module": "node16"`, TypeScript won't import core 3.x's types from CommonJS.
 import type { ILogger } from '@imqueue/core';
 import type { RustUDPClusterManager, RustUDPClusterManagerOptions } from '../../index.js';
 

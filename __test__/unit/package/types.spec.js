@@ -10,7 +10,7 @@ const TSC = require.resolve('typescript/bin/tsc');
  * These projects also contain invalid code, marked with @ts-expect-error, that must not compile.
  */
 describe('types', () => {
-    it.each(['commonjs', 'nodenext', 'core-3'])(
+    it.each(['commonjs', 'nodenext', 'core-3', 'core-3-node16'])(
         'compile with the %s config',
         async project => {
             const config = path.join(__dirname, 'types', `tsconfig.${project}.json`);
