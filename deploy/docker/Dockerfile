@@ -40,6 +40,8 @@ COPY package.json package-lock.json ./
 RUN npm ci --omit=dev --omit=peer --omit=optional --ignore-scripts && npm cache clean --force
 COPY index.js binding.js ./
 COPY lib lib
+# `doctor` links to these pages.
+COPY docs docs
 COPY --from=build /build/target/release/libimqueue_udp_cluster.so addon.node
 COPY LICENSE THIRD-PARTY-NOTICES.txt /usr/share/doc/imqueue-udp-cluster/
 ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
