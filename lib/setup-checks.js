@@ -30,7 +30,8 @@ const UNSTARTED_WARNING =
 
 const UNSIGNED_ADVICE =
     'Anyone who can reach the UDP port can pose as a broker, get your Redis password and run code' +
-    " in rpc clients. Set IMQ_FLEET_KEY_FILE, or accept the risk with `signatures: 'off'`";
+    ' in rpc clients. Set IMQ_FLEET_KEY_FILE before you create the manager, or accept the risk' +
+    " with `signatures: 'off'`";
 
 /**
  * Schedules a warning that no queue is using the manager.

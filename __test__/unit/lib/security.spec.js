@@ -23,7 +23,9 @@ describe('the warning about unverified heartbeats', () => {
 
     it('is logged once, however many managers and brokers there are', () => {
         expect(warningsFor({})).toEqual([
-            expect.stringMatching(/10\.0\.0\.1:6379.*run code.*\[signaturesOff\]$/),
+            expect.stringMatching(
+                /10\.0\.0\.1:6379.*run code.*before you create the manager.*\[signaturesOff\]$/,
+            ),
         ]);
     });
 
