@@ -42,10 +42,7 @@ const FLOODS = {
 // Leave time for cargo to build the flood program.
 jest.setTimeout(SECONDS * 1000 + 180_000);
 
-/**
- * Builds the flood program and returns its path. It selects the same crates as `npm test`, so that
- * cargo can reuse that build.
- */
+/** Builds the flood program and returns its path. */
 async function buildFloodProgram() {
     const packages = ['membership', 'udp', 'transport'].map(name => `--package=imqueue-${name}`);
     const args = ['build', '--locked', '--example=flood', '--message-format=json', ...packages];
