@@ -53,6 +53,10 @@ describe('a sidecar in a Kubernetes cluster', () => {
         api.fail('all', { code: 500 });
         const { sidecar } = await start();
         await sidecar.logged(/WARN the Kubernetes API returned 500/);
+        // The API can fail before the sidecar's first check of Redis has finished.
+        await waitFor(
+            async () => !/waiting for it to start/.test((await sidecar.get('/readyz')).body),
+        );
         expect(await sidecar.get('/readyz')).toEqual({
             status: 503,
             body: 'not announcing: the Kubernetes API has not answered yet\n',
