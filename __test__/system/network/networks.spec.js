@@ -51,18 +51,28 @@ describeHosts('discovery with multiple or late interfaces', () => {
             lan.run(1, 'announce-process.js', { ...BROKER, id: 'on-0' }),
             lan.run(3, 'announce-process.js', { ...BROKER, id: 'on-1', host: '10.77.1.3' }),
         ];
-        await programs[3].waitForEvents(2, isAdd);
+        const expected = [['on-0'], ['on-1'], [], ['on-0', 'on-1']];
+        const waitForEach = matches =>
+            Promise.all(
+                programs.map((program, i) => program.waitForEvents(expected[i].length, matches)),
+            );
+        // Wait for every listener. One that read `up` and `down` together would report neither.
+        await waitForEach(isAdd);
         await Promise.all(announcers.map(announcer => announcer.end()));
-        await programs[3].waitForEvents(2, isRemove);
+        await waitForEach(isRemove);
         // Each listener received every datagram, so it's the filter that made the difference.
-        await Promise.all(programs.map(program => counterReaches(program, 'datagrams', 4)));
+        const { datagrams } = (await programs[3].call('servers')).stats;
+        await Promise.all(programs.map(program => counterReaches(program, 'datagrams', datagrams)));
         const heard = programs.map(({ events }) =>
             events
                 .filter(isAdd)
                 .map(({ id }) => id)
                 .sort(),
         );
-        expect(heard).toEqual([['on-0'], ['on-1'], [], ['on-0', 'on-1']]);
+        expect(heard).toEqual(expected);
+        // Unlike the events, this counter includes a broker that was only accepted briefly.
+        const answers = await Promise.all(programs.map(program => program.call('servers')));
+        expect(answers.map(({ stats }) => stats.added)).toEqual(expected.map(ids => ids.length));
     });
 
     it('receives on an `address` whose interface appears after startup', async () => {
