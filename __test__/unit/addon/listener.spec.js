@@ -64,14 +64,17 @@ describe('a listening manager', () => {
         const delays = [];
 
         for (let number = 1; number <= 5; number += 1) {
-            const removed = waitForEvent(
-                fleet.manager,
-                'remove',
-                ({ id }) => id === `id-${number}`,
+            const [added, removed] = ['add', 'remove'].map(event =>
+                waitForEvent(fleet.manager, event, ({ id }) => id === `id-${number}`),
             );
-            const before = performance.now();
-            await fleet.sender.up({ ...BROKER, id: `id-${number}`, interval });
-            const after = performance.now();
+            let before;
+            let after;
+            // If this thread stalls past the deadline, it gets neither event, so send again.
+            do {
+                before = performance.now();
+                await fleet.sender.up({ ...BROKER, id: `id-${number}`, interval });
+                after = performance.now();
+            } while (!(await Promise.race([added, sleep(2 * deadline)])));
             const [server] = await removed;
 
             expect(server.type).toBe('up');

@@ -144,7 +144,13 @@ describe('with signatures', () => {
                 member = removal && member;
             },
         });
-        await fleet.sender.send(sign(up('a', { interval: 0.2 }), OTHER));
+        // Keep announcing it until it's added, since a stall could hide such a short-lived broker.
+        await waitFor(async () => {
+            if (!member) {
+                await fleet.sender.send(sign(up('a', { interval: 0.2 }), OTHER));
+            }
+            return member;
+        });
         await waitFor(() => removals.length === 1);
         writeFileSync(keyFile, KEY);
         await waitFor(() => removals.length === 2);

@@ -31,6 +31,14 @@ for (const safeDelivery of [false, true]) {
         async run(world, broker) {
             await startTraffic(world, { safeDelivery, safeDeliveryTtl: 60_000 });
             await broker.leave();
+            // Core's manager doesn't expose its brokers.
+            if (!world.isControl) {
+                await world.expectEqual(
+                    'the broker is leaving',
+                    () => world.manager.stats().brokers[broker.address].state,
+                    'leaving',
+                );
+            }
             await world.flow(10);
             await world.push(broker, 200);
             const writes = await world.count(broker);
