@@ -6,7 +6,7 @@ const { gzipSync } = require('node:zlib');
 const { RedisQueue } = require('@imqueue/core');
 
 const { silentLogger } = require('../../../../harness/helpers.js');
-const { readInfo } = require('../../../../harness/info.js');
+const { countCommand, readInfo } = require('../../../../harness/info.js');
 const { sleep, waitFor } = require('../../../../harness/wait.js');
 const { foreignElements } = require('../../../support/fixtures/keys.json');
 const { RedisProcess } = require('../../../support/broker.js');
@@ -326,6 +326,29 @@ describe('choosing drain targets', () => {
             expect(await allIds([brokers[codes.indexOf(1)]])).toEqual([0, 1, 2]);
         },
     );
+
+    testFleet('keeps one broker even if its drain starts just before the others', async fleet => {
+        const brokers = await fleet.brokers(3, { announcer: null });
+        for (const [id, broker] of brokers.entries()) {
+            await broker.call('LPUSH', 'imq:A', message(id));
+            [, broker.runId] = /run_id:(\w+)/.exec(await broker.call('INFO'));
+        }
+        // The broker with the highest run ID is the one that stays.
+        brokers.sort((a, b) => (a.runId < b.runId ? 1 : -1));
+        const [highest, ...others] = brokers;
+        // A target that hangs delays each drain's decision, so the others can start in between.
+        const hung = fleet.keep(await startFakeTcpServer());
+        const to = [...brokers, hung].map(({ address }) => address).join();
+        const drain = async broker => (await fleet.drain(broker, '--to', to)).code;
+
+        const first = drain(highest);
+        // A drain sends WATCH when it checks a target.
+        await Promise.all(others.map(broker => waitFor(() => countCommand(broker, 'watch'))));
+        const codes = await Promise.all([first, ...others.map(drain)]);
+
+        expect(codes.toSorted()).toEqual([0, 0, 1]);
+        expect(await allIds([brokers[codes.indexOf(1)]])).toEqual([0, 1, 2]);
+    });
 });
 
 describe('finishing a drain', () => {

@@ -272,6 +272,8 @@ impl Drain {
             sleep(PASS / 10).await;
             self.peers.refresh(&self.source.run_id);
         }
+        // A target's own drain may have started since we connected to it.
+        self.peers.check_all().await;
         self.scan(true).await?;
         let needed = self.plan.bytes();
         let has_room = match self.free() {
