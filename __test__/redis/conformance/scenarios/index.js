@@ -44,6 +44,7 @@ exports.SCENARIOS = {
     ...require('./pace.js'),
     ...require('./lists.js'),
     ...require('./credentials.js'),
+    ...require('./renewals.js'),
     ...require('./failover.js'),
     ...require('./slow-links.js'),
     ...require('./processes.js'),

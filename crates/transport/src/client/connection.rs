@@ -24,6 +24,7 @@ use tracing::debug;
 
 use crate::Settings;
 use crate::client::credentials::{Authenticator, Renewal, Token};
+use crate::client::pending_auth::PendingAuth;
 use crate::client::resp::{Malformed, Parser, Reply};
 use crate::scripts::EVEN_IF_FULL;
 use crate::system::{SendQueue, TcpStream, into_stream};
@@ -81,12 +82,11 @@ pub(crate) struct Connection {
     skips_reply: bool,
     /// How many commands were sent, which is also the index of the next one.
     commands_sent: u64,
-    /// How many replies were parsed, not counting pub/sub events.
-    replies_received: u64,
+    /// The index of the command that the next reply belongs to.
+    next_reply_index: u64,
     /// Set while the connection is authenticated with a token that expires.
     renewal: Option<Renewal>,
-    /// The command index and token of a renewal's AUTH, until it's answered.
-    pending_auth: Option<(u64, Token)>,
+    pending_auth: Option<PendingAuth>,
     /// Whether pub/sub events can arrive between replies.
     is_subscriber: bool,
     /// Total bytes written to the socket.
@@ -118,7 +118,7 @@ impl Connection {
                 parser: Parser::new(MAX_HANDSHAKE_STRING_BYTES),
                 skips_reply: false,
                 commands_sent: 0,
-                replies_received: 0,
+                next_reply_index: 0,
                 renewal: None,
                 pending_auth: None,
                 is_subscriber: args(first).next() == Some(b"SUBSCRIBE"),
@@ -185,15 +185,18 @@ impl Connection {
             .map_or(Duration::MAX, Renewal::longest_block_time)
     }
 
-    /// Sends a new token if one is due. The connection's owner never sees this AUTH or its reply.
+    /// Sends a new token if one is due. The connection's owner never sees these commands or their
+    /// replies.
     fn reauthenticate_if_due(&mut self, task_context: &mut task::Context<'_>) {
         let renewal = self.renewal.as_mut();
         let Some(token) = renewal.and_then(|renewal| renewal.take_due_token(task_context)) else {
             return;
         };
         debug!(peer = %self.peer, "renewing a connection's credentials");
-        self.pending_auth = Some((self.commands_sent, token.clone()));
+        let index = self.commands_sent;
         self.send(&token.auth_command());
+        self.send(&cmd("HELLO"));
+        self.pending_auth = Some(PendingAuth::new(index, token));
     }
 
     /// Swallows the replies to renewals and ignored commands, and returns all others.
@@ -205,19 +208,28 @@ impl Connection {
         if self.is_subscriber && reply.items().first().and_then(Reply::as_str) == Some("message") {
             return Ok(Some(reply));
         }
-        let number = self.replies_received;
-        self.replies_received += 1;
-
-        if let Some((_, token)) = self
-            .pending_auth
-            .take_if(|(auth_number, _)| *auth_number == number)
+        if let Some(auth) = &mut self.pending_auth
+            && auth.index == self.next_reply_index
         {
+            let Some(outcome) = auth.on_reply(reply) else {
+                return Ok(None);
+            };
             let renewal = self.renewal.take();
-            self.renewal = renewal.and_then(|renewal| renewal.after_reply(&token, &reply));
+            self.renewal =
+                renewal.and_then(|renewal| renewal.after_reply(&auth.token, &outcome.reply));
+            if !outcome.is_in_step {
+                return Err(io::Error::other(
+                    "cannot tell which replies belong to a credential renewal",
+                ));
+            }
+            self.pending_auth = None;
+            // Move past the AUTH and the HELLO, whether or not both were answered.
+            self.next_reply_index += 2;
             // Poll again to start the next renewal's timer.
             task_context.waker().wake_by_ref();
             return Ok(None);
         }
+        self.next_reply_index += 1;
         match reply.error() {
             // Some providers revoke a session but leave its connection open, so we have to
             // reconnect.

@@ -4,7 +4,7 @@ use super::events::{publish, subscribe};
 use super::sending::{delayed, tracked};
 use super::*;
 
-const NEW_READER: &str = "CLIENT SETNAME imq:Work:reader";
+pub(super) const NEW_READER: &str = "CLIENT SETNAME imq:Work:reader";
 
 #[test]
 fn late_broker_is_read_even_if_its_acl_forbids_ping() {

@@ -1,6 +1,8 @@
 //! Tests how tokens are requested, reused and renewed.
 
+use super::connections::NEW_READER;
 use super::events::{publish, subscribe};
+use super::sending::tracked;
 use super::*;
 
 fn token(password: &str) -> Credentials {
@@ -29,6 +31,23 @@ fn authenticated_fleet() -> Fleet {
     fleet.credentials = Some(Ok(token("first")));
     fleet.report(protected_address(), Membership::Up);
     fleet
+}
+
+/// Reads as fast as jobs arrive, although no handler finishes.
+fn unpaced(has_leases: bool) -> QueueOptions {
+    QueueOptions {
+        concurrency: Some(1000),
+        ..options(has_leases)
+    }
+}
+
+/// Runs until the broker meets `condition`, which must be within a token's lifetime.
+#[track_caller]
+fn run_until(fleet: &mut Fleet, condition: impl Fn(&Redis) -> bool) {
+    assert!((0..8000 / TICK).any(|_| {
+        fleet.run(TICK);
+        condition(&fleet.brokers[0])
+    }));
 }
 
 #[test]
@@ -84,6 +103,100 @@ fn rejected_token_is_neither_logged_nor_reused() {
     }
 }
 
+/// Sends a job in every tick, for long enough that each connection renews its token twice.
+fn send_through_renewals(fleet: &mut Fleet) -> Vec<String> {
+    let jobs = Vec::from_iter((0..7000 / TICK).map(|number| number.to_string()));
+    for packet in &jobs {
+        fleet.send(job(QUEUE, packet));
+        fleet.run(TICK);
+    }
+    fleet.settle();
+    jobs
+}
+
+#[test]
+fn rejected_renewal_keeps_replies_in_step_even_if_redis_drops_its_own() {
+    for (rejection, hello_error) in [
+        ("WRONGPASS", None),
+        ("ERR the token has expired", None),
+        ("WRONGPASS", Some("ERR unknown command 'HELLO'")),
+        ("ERR invalid password", Some("ERR unknown command `hello`")),
+    ] {
+        for has_leases in [false, true] {
+            let mut fleet = authenticated_fleet();
+            fleet.read(QUEUE, unpaced(has_leases));
+            let connections = fleet.brokers[0].received("CLIENT SETNAME");
+            fleet.brokers[0].reject("AUTH", rejection);
+            hello_error.inspect(|error| fleet.brokers[0].reject("HELLO", error));
+
+            let jobs = send_through_renewals(&mut fleet);
+            assert!(fleet.brokers[0].server.dropped_auth_replies.get() > 0);
+            assert_eq!(fleet.started_packets(), jobs);
+            assert_eq!(fleet.brokers[0].received("CLIENT SETNAME"), connections);
+            assert_eq!(
+                fleet.logged(LogCode::CredentialsRejected),
+                fleet.brokers[0].received("HELLO")
+            );
+        }
+    }
+}
+
+#[test]
+fn sender_confirms_exactly_the_jobs_that_were_stored_after_a_rejected_renewal() {
+    let mut fleet = authenticated_fleet();
+    fleet.brokers[0].reject("AUTH", "WRONGPASS");
+    fleet.brokers[0].reject("LPUSH imq:Bad", "WRONGTYPE");
+    let mut stored = Vec::new();
+    for time in (0..5000).step_by(TICK as usize) {
+        // Let the AUTH pile up behind other commands.
+        fleet.brokers[0].set_frozen((3700..4000).contains(&time));
+        let [good, _bad] = [QUEUE, "imq:Bad"].map(|queue| {
+            fleet.send(Outgoing {
+                key: queue.into(),
+                ..tracked("a")
+            })
+        });
+        stored.push(good);
+        fleet.run(TICK);
+    }
+    fleet.settle();
+    assert!(fleet.brokers[0].server.dropped_auth_replies.get() > 0);
+    assert_eq!(fleet.confirmed, stored);
+    assert_eq!(fleet.brokers[0].list(QUEUE).len(), stored.len());
+}
+
+#[test]
+fn unfamiliar_error_from_hello_only_closes_the_connection_if_auth_is_in_doubt_too() {
+    // An idle writer gets both replies.
+    for (rejection, connections) in [(None, 1), (Some("WRONGPASS"), 1), (Some("ERR no"), 2)] {
+        let mut fleet = authenticated_fleet();
+        fleet.brokers[0].reject("HELLO", "ERR not supported");
+        rejection.inspect(|error| fleet.brokers[0].reject("AUTH", error));
+        run_until(&mut fleet, |broker| broker.received("HELLO") > 0);
+        fleet.brokers[0].answer("AUTH", "OK");
+        fleet.run(1000);
+        assert_eq!(fleet.brokers[0].server.dropped_auth_replies.get(), 0);
+        assert_eq!(fleet.brokers[0].received("CLIENT SETNAME"), connections);
+    }
+}
+
+#[test]
+fn reader_reconnects_if_a_dropped_rejection_is_followed_by_an_unfamiliar_error() {
+    let mut fleet = authenticated_fleet();
+    fleet.read(QUEUE, unpaced(true));
+    fleet.brokers[0].reject("HELLO", "ERR not supported");
+    fleet.brokers[0].reject("AUTH", "WRONGPASS");
+    // The AUTH waits behind a blocking pop, so Redis drops its reply.
+    run_until(&mut fleet, |broker| {
+        broker.server.dropped_auth_replies.get() > 0
+    });
+    fleet.brokers[0].answer("AUTH", "OK");
+    fleet.brokers[0].push(QUEUE, &["a", "b", "c"]);
+    fleet.run(3000);
+    assert_eq!(fleet.brokers[0].received(NEW_READER), 2);
+    assert_eq!(fleet.started.len(), 3);
+}
+
 #[test]
 fn credentials_are_never_resent_to_an_address_that_left_dns() {
     let mut fleet = authenticated_fleet();
@@ -106,7 +219,7 @@ fn revoked_session_authenticates_again() {
 #[test]
 fn subscription_uses_resp3_and_renews_its_token_between_events() {
     let mut fleet = authenticated_fleet();
-    fleet.brokers[0].reject("HELLO", "NOPROTO");
+    fleet.brokers[0].reject("HELLO 3", "NOPROTO");
     subscribe(&mut fleet);
     fleet.credentials = Some(Ok(token("second")));
     for payload in ["a", "b"] {

@@ -328,6 +328,18 @@ fn commands_and_scripts_match_real_redis() {
 }
 
 #[test]
+fn hello_returns_a_subset_of_real_redis_properties() {
+    let fixture = Fixture::start();
+    let mut client = fixture.connect();
+    let hello = redis::cmd("HELLO");
+    let (real, model) = (
+        client.query_real(&hello),
+        client.query_model(&hello).unwrap(),
+    );
+    assert!(real.items().chunks(2).any(|pair| pair == model.items()));
+}
+
+#[test]
 fn due_messages_move_once_each_across_batches() {
     let fixture = Fixture::start();
     let mut client = fixture.connect();

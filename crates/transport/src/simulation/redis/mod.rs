@@ -73,6 +73,8 @@ pub(super) struct Server {
     pub(super) one_way_cut: Cell<Option<(IpAddr, Direction)>>,
     /// The number of LPUSH commands received, which lets a drain detect new messages.
     pub(super) pushes: Cell<usize>,
+    /// How many rejections of AUTH were never sent.
+    pub(super) dropped_auth_replies: Cell<usize>,
     /// Sees every command, and may reply in place of the model. Seeds don't use it.
     pub(super) interceptor: RefCell<Interceptor>,
     has_core_acl: bool,
@@ -101,6 +103,7 @@ impl Server {
             refuses_connections: Cell::new(false),
             one_way_cut: Cell::new(None),
             pushes: Cell::new(0),
+            dropped_auth_replies: Cell::new(0),
             interceptor: RefCell::new(Box::new(|_| None)),
             has_core_acl,
             history,
@@ -247,6 +250,10 @@ impl Server {
                     Vec::from_iter(request.items().iter().filter_map(Reply::bytes).cloned());
                 has_quit |= request[0] == "QUIT";
                 match self.execute(client, &request) {
+                    // Since 7.2, Redis drops this reply if it has other output (redis/redis#15640).
+                    Some(Reply::Error(_)) if request[0] == "AUTH" && !output.is_empty() => {
+                        self.dropped_auth_replies.update(|count| count + 1)
+                    }
                     Some(reply) => encode(&reply, &mut output),
                     None => {
                         blocked_until =
@@ -346,6 +353,7 @@ impl Server {
                 }),
             ) => Reply::Array(vec![bulk_string("pong"), bulk_string("")]),
             (b"PING", ..) => bulk_string("PONG"),
+            (b"HELLO", ..) => Reply::Array(vec![bulk_string("proto"), Reply::Integer(2)]),
             (b"INFO", ..) => bulk_string(&format!(
                 "run_id:{:040x}\r\nrole:master\r\n",
                 self.run_id.get()
