@@ -31,7 +31,8 @@ pub(crate) struct StartTimeout {
     /// When the event loop last finished a batch.
     progress_at: Time,
     /// Extends the timeout while the event loop is too slow to start anything in time. Without it,
-    /// a process that computes in long slices would requeue every message.
+    /// a process that computes in long slices would requeue every message. Every missed batch
+    /// counts, since brokers that alternate turns always overlap each other's batches.
     backoff: Duration,
 }
 
@@ -54,10 +55,6 @@ impl StartTimeout {
     pub(crate) fn on_batch_done(&mut self, offered_at: Time, was_missed: bool, now: Time) {
         let sample = self.elapsed(offered_at, now);
         let previous = std::mem::replace(&mut self.progress_at, now);
-        // One stall can hold up a batch from every broker, but must only count once.
-        if was_missed && offered_at < previous {
-            return;
-        }
         let waited = now - offered_at;
         let is_still_slow = !self.backoff.is_zero() && waited > self.timeout();
         self.backoff = if was_missed || is_still_slow {
@@ -66,6 +63,10 @@ impl StartTimeout {
             Duration::ZERO
         };
 
+        // One stall can hold up a batch from every broker, but must only count once in the average.
+        if was_missed && offered_at < previous {
+            return;
+        }
         // Cap a single outlier, but treat two in a row as a trend.
         let capped = sample.min(self.timeout().max(self.last_sample));
         self.last_sample = sample;
@@ -110,7 +111,15 @@ mod tests {
         for _ in 0..7 {
             timeout.on_batch_done(ms(600), true, ms(1500));
         }
+        timeout.on_batch_done(ms(1500), false, ms(1510));
         assert!(next_wait(&timeout) < ms(65));
+    }
+
+    #[test]
+    fn missed_batch_extends_the_timeout_even_if_another_finished_in_the_meantime() {
+        let mut timeout = after([1; 100]);
+        timeout.on_batch_done(ms(50), true, ms(250));
+        assert_eq!(next_wait(&timeout), ms(400));
     }
 
     #[test]

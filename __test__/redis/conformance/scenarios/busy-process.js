@@ -5,7 +5,7 @@
 
 const { times } = require('../../../../harness/helpers.js');
 const { block } = require('../../../../harness/wait.js');
-const { scenario } = require('./helpers.js');
+const { onAll, scenario } = require('./helpers.js');
 
 const TURN_MS = 200;
 
@@ -91,6 +91,45 @@ for (const [phase, schedule, turnMs] of [
             world.checkAtMost('messages per broker and turn', pace, 1.5);
         },
     };
+}
+
+for (const atLeastOnce of [false, true]) {
+    exports[`busy process: its own queues don't starve each other (atLeastOnce: ${atLeastOnce})`] =
+        scenario(
+            async world => {
+                const QUEUES = 8;
+                const STARTS = 1200;
+                const starts = [];
+                const queues = await Promise.all(
+                    times(QUEUES, (_, index) => world.queue({ name: `Work${index}` })),
+                );
+                const packet = (_, id) => JSON.stringify({ from: 'Other', id, message: {} });
+
+                for (const queue of queues) {
+                    queue.removeAllListeners('message').on('message', () => {
+                        starts.push(queue);
+                        block(5);
+                    });
+                }
+                await Promise.all(
+                    queues.map(({ name }) =>
+                        onAll(world, 'LPUSH', `imq:${name}`, ...times(STARTS, packet)),
+                    ),
+                );
+                starts.length = 0;
+                await world.expectAtLeast('messages start', () => starts.length, STARTS, 60_000);
+                const counts = queues.map(queue => starts.filter(one => one === queue).length);
+
+                // With core, they all get an equal share.
+                world.checkAtLeast(
+                    'the slowest queue gets half its share',
+                    Math.min(...counts),
+                    STARTS / QUEUES / 2,
+                );
+                world.receive(world.message());
+            },
+            { brokers: 3, manager: { atLeastOnce } },
+        );
 }
 
 exports['busy process: gets its replies while publishing 300 events per turn'] = scenario(

@@ -449,18 +449,6 @@ fn due_messages_are_moved_with_evalsha_if_eval_is_forbidden_or_else_reported() {
 }
 
 #[test]
-fn event_loop_that_always_blocks_for_long_still_gets_to_start_a_message() {
-    let mut fleet = Fleet::new(1, None);
-    fleet.read(QUEUE, options(false));
-    fleet.brokers[0].push(QUEUE, &["a"]);
-    for (is_blocked, time) in [(true, 300), (false, TICK)].repeat(2) {
-        fleet.is_blocked = is_blocked;
-        fleet.run(time);
-    }
-    assert_eq!(fleet.started_packets(), ["a"]);
-}
-
-#[test]
 fn cpu_bound_queue_only_keeps_one_of_the_messages_that_arrive_together() {
     for (batch_time, expected) in [(0, 2), (200, 1)] {
         let mut fleet = Fleet::new(2, None);
