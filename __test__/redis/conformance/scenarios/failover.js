@@ -7,7 +7,7 @@ const { freePort } = require('../../../support/ports.js');
 const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 const { QUICK_SYNC, failOver, replicate } = require('../../../support/replication.js');
 const { TcpProxy } = require('../../../support/tcp-proxy.js');
-const { SAFE, scenario, useList } = require('./helpers.js');
+const { SAFE, leases, scenario, useList } = require('./helpers.js');
 
 const SETTINGS = {
     'by default': [{}, {}],
@@ -128,6 +128,32 @@ for (const [setting, [managerOptions, queueOptions]] of Object.entries(SETTINGS)
         { brokers: 0, settleTimeout: 15_000 },
     );
 }
+
+exports['failover: a lease connection leaves the replica that a proxy sent it to'] = scenario(
+    async (world, primary, replica) => {
+        const proxy = await TcpProxy.start(primary);
+
+        world.defer(() => proxy.close());
+        await replicate(replica, primary);
+        useList(world, [`127.0.0.1:${proxy.port}`], { atLeastOnce: true });
+        await world.queue({ brokers: [primary] });
+        await world.connected([primary], ':leases:');
+        // The writer and the reader stay on the primary.
+        proxy.moveTo(replica);
+        proxy.reset(':leases:');
+        await world.expectMatch(
+            'the replica rejects a lease command',
+            () => replica.call('INFO', 'errorstats'),
+            /READONLY/,
+        );
+        proxy.moveTo(primary);
+        await world.push(primary, 100);
+        await world.expect('every job runs', () => world.lost === 0);
+        await world.expectEqual('every lease is acknowledged', () => leases(world), []);
+        await world.connected([primary], ':leases:');
+    },
+    { args: QUICK_SYNC },
+);
 
 exports['failover: a send fails with READONLY if its broker stays a replica'] = scenario(
     async (world, broker) => {

@@ -21,6 +21,7 @@ use crate::client::connection::{Connection, MAX_CONTROL_STRING_BYTES, describe, 
 use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::leases::{Step, StepResult};
+use crate::routing::is_not_primary;
 use crate::system::{random, unix_millis};
 use crate::tasks::broker_io::Backoff;
 
@@ -185,7 +186,7 @@ impl LeaseManager<'_> {
         }
     }
 
-    /// Executes one round of steps. Only fails if the connection does.
+    /// Executes one round of steps. Only fails if the connection does, or has reached a replica.
     async fn execute_steps(&self, steps: &[Step]) -> io::Result<Vec<StepResult>> {
         let settings = &self.context.settings;
         if let Some(connection) = &mut *self.connection.borrow_mut() {
@@ -279,7 +280,8 @@ impl LeaseManager<'_> {
         Ok(replies)
     }
 
-    /// Runs commands on the lease connection, which is dropped unless every reply arrives.
+    /// Runs commands on the lease connection, which is dropped unless every reply arrives and
+    /// comes from a primary.
     async fn execute_on(
         &self,
         mut connection: Connection,
@@ -304,6 +306,12 @@ impl LeaseManager<'_> {
             }
         }
         connection.check_all_sent()?;
+        // A proxy may have sent us to a replica, even though the writer reached the primary. The
+        // writer runs the next round while we reconnect.
+        let mut errors = replies.iter().filter_map(Reply::error);
+        if let Some(error) = errors.find(|error| is_not_primary(error)) {
+            return Err(io::Error::other(error));
+        }
         self.connection.replace(Some(connection));
         Ok(replies)
     }

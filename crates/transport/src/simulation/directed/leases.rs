@@ -34,6 +34,42 @@ fn failed_rounds_cause_no_extra_warning_while_the_writer_is_down() {
 }
 
 #[test]
+fn lease_connection_leaves_a_replica_and_its_round_is_repeated() {
+    for error in [
+        "READONLY You can't write against a read only replica.",
+        "MASTERDOWN Link with MASTER is down",
+        "MOVED 3999 127.0.0.1:6381",
+    ] {
+        let mut fleet = busy_fleet(true);
+        let connections = fleet.brokers[0].received("CLIENT SETNAME");
+        fleet.brokers[0].server.reject_writes("leases", error);
+        (0..3).for_each(|_| fleet.finish(HandlerOutcome::Finished));
+        assert_eq!(fleet.started_packets(), ["a", "b", "c"]);
+        assert_eq!(fleet.brokers[0].count_keys(LEASES), 0);
+        assert_eq!(fleet.brokers[0].received("CLIENT SETNAME"), connections + 1);
+    }
+}
+
+#[test]
+fn leases_are_acknowledged_even_if_every_lease_connection_reaches_a_replica() {
+    let mut fleet = busy_fleet(true);
+    for index in 0..3 {
+        fleet.transport.command(Command::HandlerFinished {
+            message: fleet.started[index].0,
+            outcome: HandlerOutcome::Finished,
+            is_urgent: true,
+        });
+        for _ in 0..500 / TICK {
+            fleet.brokers[0].server.reject_writes("leases", "READONLY");
+            fleet.run(TICK);
+        }
+    }
+    assert_eq!(fleet.started_packets(), ["a", "b", "c"]);
+    assert_eq!(fleet.brokers[0].count_keys(LEASES), 0);
+    assert!(fleet.logged(LogCode::LeasesStalled) > 0);
+}
+
+#[test]
 fn only_a_rerouted_reply_holds_its_lease_until_the_client_takes_it_or_we_exit() {
     for (is_rerouted, exits) in [(false, false), (true, false), (true, true)] {
         let mut fleet = Fleet::new(2, OUTBOX);

@@ -56,6 +56,8 @@ struct Client {
     is_muted: bool,
     /// Whether its commands are dropped.
     is_ignored: bool,
+    /// The reply to all of its writes, as if a proxy had sent it to a replica.
+    write_error: Option<&'static str>,
     /// Delivers events and replies to blocking pops. Dropping it closes the connection.
     pushes: mpsc::UnboundedSender<Reply>,
 }
@@ -154,6 +156,14 @@ impl Server {
         }
     }
 
+    pub(super) fn reject_writes(&self, part_of_name: &str, error: &'static str) {
+        for client in self.clients.borrow_mut().values_mut() {
+            if client.name.contains(part_of_name) {
+                client.write_error = Some(error);
+            }
+        }
+    }
+
     /// Returns the elements of all lists whose keys end with `suffix`.
     pub(super) fn lists_ending_with(&self, suffix: &str) -> Vec<Bytes> {
         self.database
@@ -218,6 +228,7 @@ impl Server {
                 channel: None,
                 is_muted: false,
                 is_ignored: false,
+                write_error: None,
                 pushes,
             },
         );
@@ -343,6 +354,11 @@ impl Server {
         let mut clients = self.clients.borrow_mut();
         let subcommand = request.get(1).map_or(&[][..], |argument| &argument[..]);
         let own = clients.get_mut(&client);
+        if let Some(error) = own.as_ref().and_then(|own| own.write_error)
+            && (request[0] == "EVAL" || database::is_write(&request[0]))
+        {
+            return Reply::Error(error.into());
+        }
         match (&request[0][..], subcommand, own) {
             (_, _, None) | (b"QUIT", ..) => ok(),
             (
