@@ -18,8 +18,14 @@ install_test_tools() {
 install_system_tools() {
     apt_install chromium dnsmasq-base nftables systemd xz-utils &&
         apt_unpack prometheus &&
-        conda_install kubernetes-helm=4 &&
-        node scripts/other-servers.js
+        conda_install kubernetes-helm=4
+}
+
+# with_server SPEC COMMAND...: runs a command with one of the servers in scripts/other-servers.js as
+# its redis-server. Fails if that server isn't installed.
+with_server() {
+    local folder=$PWD/.cache/${1/=/-}/bin
+    "$folder/redis-server" --version && PATH=$folder:$PATH "${@:2}"
 }
 
 # install_node MAJOR...: installs the latest release of each of these Node.js versions.

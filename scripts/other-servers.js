@@ -1,6 +1,6 @@
 'use strict';
 
-// Installs extra servers from conda-forge into .cache/, for the `broker` Jest project.
+// Installs extra servers from conda-forge into .cache/, for the system tests and `.ci/run`.
 
 const { existsSync } = require('node:fs');
 const { join } = require('node:path');

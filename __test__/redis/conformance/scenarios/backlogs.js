@@ -138,6 +138,8 @@ exports['backlogs: large leased messages are recovered one at a time'] = scenari
 exports['backlogs: losing the connection during an unleased pop is logged'] = scenario(
     async (world, broker) => {
         await world.queue();
+        // Valkey 9 only counts a reply toward the limit if it copies it. Redis has no such setting.
+        await broker.call('CONFIG', 'SET', 'min-string-size-avoid-copy-reply', 0).catch(() => {});
         // Redis closes the connection instead of sending this message.
         await broker.call('CONFIG', 'SET', 'client-output-buffer-limit', 'normal 100kb 0 0');
         await broker.call('LPUSH', 'imq:Work', packetOf({ text: 'x'.repeat(MB) }));

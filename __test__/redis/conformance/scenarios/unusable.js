@@ -16,6 +16,8 @@ const redis =
     async world =>
         (await world.fleet.add({ announce: false, args })).port;
 
+const isOutOfMemory = error => error.message.startsWith('OOM');
+
 /** For each kind of bad port, a function that opens one, and the warning to expect. */
 const PORTS = {
     'is closed': [freePort, /ECONNREFUSED/],
@@ -64,7 +66,7 @@ exports['an unstarted subscriber gets events even if a closed port is announced 
     },
 };
 
-exports['a queue can start, read and subscribe on a full broker'] = {
+exports['a queue can start and read on a full broker, and subscribes once Redis allows it'] = {
     brokers: 1,
     async run(world, broker) {
         await world.push(broker, 20);
@@ -72,6 +74,16 @@ exports['a queue can start, read and subscribe on a full broker'] = {
         const queue = world.createQueue();
 
         await Promise.all([queue.start(), queue.subscribe('News', world.receive)]);
+        await world.expect('the messages arrive', () => world.lost === 0);
+        // Current servers refuse SUBSCRIBE while they're full, but Redis 7.0 doesn't.
+        if (await broker.call('SUBSCRIBE', 'Probe').then(() => false, isOutOfMemory)) {
+            await world.expectMatch(
+                'the refusal is logged',
+                () => world.warnings,
+                /cannot subscribe: OOM/,
+            );
+            await broker.call('CONFIG', 'SET', 'maxmemory', 0);
+        }
         await world.subscribed(broker);
         await world.publish(queue);
     },
