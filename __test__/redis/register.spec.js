@@ -332,6 +332,8 @@ describe('the recipe in imqueue-job.md', () => {
     const [SETUP, WORKER, PUBLISHER] = readSource('docs/imqueue-job.md')
         .match(/(?<=```js\n).*?(?=```)/gs)
         .filter(code => /setDefaultManager|setup\.js/.test(code));
+    const [BUNDLED_SETUP, NEXT_SETUP] =
+        readSource('docs/hosts.md').match(/\/\/ setup\.js.*?(?=```)/gs);
     const MAIL = `import { JobQueueWorker } from ${JOB};
         export const worker = new JobQueueWorker({ name: 'Mail' });`;
     let own;
@@ -453,10 +455,23 @@ describe('the recipe in imqueue-job.md', () => {
         },
     );
 
-    test('the setup.js in hosts.md can run twice, as it does in Next.js', async () => {
-        const [setup] = readSource('docs/hosts.md').match(/\/\/ setup\.js.*?(?=```)/s);
+    test('the setup.js for bundlers gives the manager to the queues that it creates', async () => {
+        write('app/setup.js', adapt(BUNDLED_SETUP));
+        write(
+            'app/main.js',
+            `import { createPublisher, manager } from './setup.js';
+            const publisher = await createPublisher('Mail').start();
+            publisher.push({});
+            await manager.flush();
+            await publisher.destroy();`,
+        );
 
-        write('app/setup.js', adapt(setup));
+        expect(await run('main.js')).toMatchObject({ code: 0 });
+        expect(await call('LLEN', 'imq-job:Mail')).toBe(1);
+    });
+
+    test('the setup.js in hosts.md can run twice, as it does in Next.js', async () => {
+        write('app/setup.js', adapt(NEXT_SETUP));
         write(
             'app/main.js',
             `import { manager } from './setup.js';
