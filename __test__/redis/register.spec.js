@@ -332,8 +332,8 @@ describe('the recipe in imqueue-job.md', () => {
     const [SETUP, WORKER, PUBLISHER] = readSource('docs/imqueue-job.md')
         .match(/(?<=```js\n).*?(?=```)/gs)
         .filter(code => /setDefaultManager|setup\.js/.test(code));
-    const [BUNDLED_SETUP, NEXT_SETUP] =
-        readSource('docs/hosts.md').match(/\/\/ setup\.js.*?(?=```)/gs);
+    const HOSTS = readSource('docs/hosts.md');
+    const [BUNDLED_SETUP] = HOSTS.match(/\/\/ setup\.js.*?(?=```)/s);
     const MAIL = `import { JobQueueWorker } from ${JOB};
         export const worker = new JobQueueWorker({ name: 'Mail' });`;
     let own;
@@ -471,7 +471,9 @@ describe('the recipe in imqueue-job.md', () => {
     });
 
     test('the setup.js in hosts.md can run twice, as it does in Next.js', async () => {
-        write('app/setup.js', adapt(NEXT_SETUP));
+        const [line] = HOSTS.match(/^export const manager = .*globalThis.*/m);
+
+        write('app/setup.js', adapt(BUNDLED_SETUP.replace(/^export const manager.*/m, line)));
         write(
             'app/main.js',
             `import { manager } from './setup.js';
