@@ -92,6 +92,7 @@ exports.QUICK_SCENARIOS = [
     // Credentials, permissions and TLS
     'URLs: each broker can have its own password, and none is ever exposed',
     'credentials: a connection that starts getting NOAUTH is replaced',
+    'rejected renewal: a worker runs every job once, by default',
     'messages are delivered under an ACL that forbids RPOP, CLIENT, INFO and CONFIG',
     'permissions: a forbidden EVAL logs one warning that explains the cost',
     'TLS: messages and events are delivered with each valid configuration',
