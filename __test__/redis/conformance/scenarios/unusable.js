@@ -75,8 +75,8 @@ exports['a queue can start and read on a full broker, and subscribes once Redis 
 
         await Promise.all([queue.start(), queue.subscribe('News', world.receive)]);
         await world.expect('the messages arrive', () => world.lost === 0);
-        // Current servers refuse SUBSCRIBE while they're full, but Redis 7.0 doesn't.
-        if (await broker.call('SUBSCRIBE', 'Probe').then(() => false, isOutOfMemory)) {
+        // Recent releases of Redis refuse this while they're full. ioredis needs it in lowercase.
+        if (await broker.call('subscribe', 'Probe').then(() => false, isOutOfMemory)) {
             await world.expectMatch(
                 'the refusal is logged',
                 () => world.warnings,
