@@ -3,6 +3,8 @@
 // Primaries and replicas swapping roles, and servers that can't act as a primary. See
 // __test__/system/network/dns.spec.js for failover by DNS.
 
+const { once } = require('node:events');
+
 const { freePort } = require('../../../support/ports.js');
 const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 const { QUICK_SYNC, failOver, replicate } = require('../../../support/replication.js');
@@ -142,7 +144,7 @@ exports['failover: a lease connection leaves the replica that a proxy sent it to
         proxy.moveTo(replica);
         proxy.reset(':leases:');
         await world.expectMatch(
-            'the replica rejects a lease command',
+            'the replica rejects a write',
             () => replica.call('INFO', 'errorstats'),
             /READONLY/,
         );
@@ -154,6 +156,33 @@ exports['failover: a lease connection leaves the replica that a proxy sent it to
     },
     { args: QUICK_SYNC },
 );
+
+exports["failover: a dead worker's job is recovered while new connections only reach a replica"] =
+    scenario(
+        async (world, primary, replica) => {
+            const proxy = await TcpProxy.start(primary);
+
+            world.defer(() => proxy.close());
+            await replicate(replica, primary);
+            const child = world.process(
+                `queue.on('message', () => new Promise(() => process.send('running')));
+                await queue.start();`,
+                { name: 'Work', options: SAFE },
+            );
+
+            await Promise.all([once(child, 'message'), world.push(primary, 1)]);
+            useList(world, [`127.0.0.1:${proxy.port}`], { atLeastOnce: true });
+            await world.queue({ brokers: [primary] });
+            await world.connected([primary], `:reader:pid:${process.pid}:`);
+            await world.connected([primary], `:leases:pid:${process.pid}:`);
+            proxy.moveTo(replica);
+            proxy.reset(':leases:');
+            child.kill('SIGKILL');
+            await world.expect('the job runs', () => world.lost === 0, 20_000);
+            world.checkMatch('the cause is logged', world.warnings, /not the primary: READONLY/);
+        },
+        { args: QUICK_SYNC },
+    );
 
 exports['failover: a send fails with READONLY if its broker stays a replica'] = scenario(
     async (world, broker) => {

@@ -59,7 +59,7 @@ impl PendingAuth {
     }
 }
 
-/// Whether this reply can't be HELLO's.
+/// Whether this is a reply that Redis never gives to our HELLO.
 fn is_auth_reply(reply: &Reply) -> bool {
     reply.as_str() == Some("OK")
         || reply.is_error(PasswordWrong)

@@ -55,6 +55,20 @@ impl Broker {
             .await
     }
 
+    /// Like [`connect`](Self::connect), but fails if a proxy sends the connection to a replica.
+    pub(crate) async fn connect_to_primary(
+        &self,
+        context: &Context,
+        queue: &str,
+        role: &str,
+    ) -> io::Result<Connection> {
+        let (mut connection, info) = self.connect(context, queue, role, &cmd("INFO")).await?;
+        match replica_rejection(context, &mut connection, &info).await? {
+            Some(rejection) => Err(not_the_primary(&rejection)),
+            None => Ok(connection),
+        }
+    }
+
     /// Resolves the broker's name and connects to the first address that's a primary. Returns the
     /// connection and that server's `run_id`.
     pub(crate) async fn open_writer(
@@ -79,9 +93,7 @@ impl Broker {
             let Some(rejection) = replica_rejection(context, &mut connection, &info).await? else {
                 return Ok((connection, info.info_field("run_id").map(Into::into)));
             };
-            first_rejection.get_or_insert_with(|| {
-                io::Error::other(format!("it is not the primary: {rejection}"))
-            });
+            first_rejection.get_or_insert_with(|| not_the_primary(&rejection));
             if self.writer.borrow().is_none() {
                 self.probe_rejection.replace(Some(rejection));
             }
@@ -270,6 +282,10 @@ async fn replica_rejection(
         .error()
         .filter(|error| is_not_primary(error))
         .map(Into::into))
+}
+
+fn not_the_primary(rejection: &str) -> io::Error {
+    io::Error::other(format!("it is not the primary: {rejection}"))
 }
 
 /// A connection that lasts this long counts as a success, so we reconnect without a backoff.

@@ -1,7 +1,8 @@
 //! Runs the lease table's steps on one broker. All decisions are made in `leases/`.
 //!
 //! Steps use a dedicated connection so that large messages can't delay a consumer heartbeat. If it
-//! isn't open, for example because Redis is at `maxclients`, they fall back to the writer.
+//! isn't open, for example because Redis is at `maxclients` or a proxy keeps picking a replica, they
+//! fall back to the writer.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use imqueue_common::Level;
-use redis::{Cmd, cmd};
+use redis::Cmd;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
@@ -171,10 +172,10 @@ impl LeaseManager<'_> {
             }
             match self
                 .broker
-                .connect(self.context, name, "leases", &cmd("PING"))
+                .connect_to_primary(self.context, name, "leases")
                 .await
             {
-                Ok((connection, _)) => {
+                Ok(connection) => {
                     self.connection.replace(Some(connection));
                     backoff = Backoff::new();
                 }
@@ -186,7 +187,7 @@ impl LeaseManager<'_> {
         }
     }
 
-    /// Executes one round of steps. Only fails if the connection does, or has reached a replica.
+    /// Executes one round of steps. Only fails if the connection does, or its server is no longer the primary.
     async fn execute_steps(&self, steps: &[Step]) -> io::Result<Vec<StepResult>> {
         let settings = &self.context.settings;
         if let Some(connection) = &mut *self.connection.borrow_mut() {
@@ -306,8 +307,8 @@ impl LeaseManager<'_> {
             }
         }
         connection.check_all_sent()?;
-        // A proxy may have sent us to a replica, even though the writer reached the primary. The
-        // writer runs the next round while we reconnect.
+        // The server has become a replica since we connected. The writer runs the next round while
+        // we reconnect.
         let mut errors = replies.iter().filter_map(Reply::error);
         if let Some(error) = errors.find(|error| is_not_primary(error)) {
             return Err(io::Error::other(error));

@@ -51,7 +51,7 @@ fn lease_connection_leaves_a_replica_and_its_round_is_repeated() {
 }
 
 #[test]
-fn leases_are_acknowledged_even_if_every_lease_connection_reaches_a_replica() {
+fn leases_are_acknowledged_even_if_every_lease_connection_is_rejected_after_it_opens() {
     let mut fleet = busy_fleet(true);
     for index in 0..3 {
         fleet.transport.command(Command::HandlerFinished {

@@ -56,7 +56,7 @@ struct Client {
     is_muted: bool,
     /// Whether its commands are dropped.
     is_ignored: bool,
-    /// The reply to all of its writes, as if a proxy had sent it to a replica.
+    /// The reply to all of its writes, as if its server had become a replica.
     write_error: Option<&'static str>,
     /// Delivers events and replies to blocking pops. Dropping it closes the connection.
     pushes: mpsc::UnboundedSender<Reply>,
