@@ -192,8 +192,10 @@ fn reader_reconnects_if_a_dropped_rejection_is_followed_by_an_unfamiliar_error()
     });
     fleet.brokers[0].answer("AUTH", "OK");
     fleet.brokers[0].push(QUEUE, &["a", "b", "c"]);
-    fleet.run(3000);
+    // A reader that's out of step reconnects too, but only after a timeout.
+    fleet.settle();
     assert_eq!(fleet.brokers[0].received(NEW_READER), 2);
+    fleet.run(3000);
     assert_eq!(fleet.started.len(), 3);
 }
 
