@@ -187,7 +187,8 @@ impl LeaseManager<'_> {
         }
     }
 
-    /// Executes one round of steps. Only fails if the connection does, or its server is no longer the primary.
+    /// Executes one round of steps. Only fails if the connection does, or its server has become a
+    /// replica.
     async fn execute_steps(&self, steps: &[Step]) -> io::Result<Vec<StepResult>> {
         let settings = &self.context.settings;
         if let Some(connection) = &mut *self.connection.borrow_mut() {
