@@ -157,6 +157,18 @@ fn event_loop_that_always_blocks_for_long_still_gets_to_start_a_message() {
 }
 
 #[test]
+fn busy_event_loop_also_starts_a_lone_message() {
+    let mut fleet = Fleet::new(1, None);
+    fleet.read(QUEUE, options(false));
+    fleet.brokers[0].push(QUEUE, &["a"]);
+    for (is_blocked, time) in [(true, 300), (false, TICK)].repeat(2) {
+        fleet.is_blocked = is_blocked;
+        fleet.run(time);
+    }
+    assert_eq!(fleet.started_packets(), ["a"]);
+}
+
+#[test]
 #[ignore = "slow: run `npm run test:simulation`"]
 fn busy_event_loop_starts_messages_with_any_number_of_brokers_and_any_slice() {
     for brokers in 1..=BROKERS.len() {
