@@ -18,8 +18,12 @@ const { printHeader, printRow } = require('./report.js');
 const { SUBJECTS } = require('../harness/queue-options.js');
 const { cpuTime } = require('./usage.js');
 
-const AT_LEAST_ONCE = 'this package, with `atLeastOnce`';
-const COMPARED = ['core alone', 'this package', AT_LEAST_ONCE];
+const COMPARED = {
+    'core alone': SUBJECTS['core alone'],
+    'this package': SUBJECTS['this package'],
+    'with `concurrency: 1000`': { manager: { concurrency: 1000 } },
+    'with that and `atLeastOnce`': { manager: { atLeastOnce: true, concurrency: 1000 } },
+};
 const LEASES_EVERYTHING = { manager: { atLeastOnce: true, concurrency: 1_000_000 } };
 
 /** Logs every command that takes more than 500 µs. */
@@ -126,8 +130,8 @@ async function main() {
         'slowest command (ms)',
     ]);
     for (const count of [small, medium, largest]) {
-        for (const name of COMPARED) {
-            printRow([format(count), name, ...(await workOff(SUBJECTS[name], count))]);
+        for (const [name, subject] of Object.entries(COMPARED)) {
+            printRow([format(count), name, ...(await workOff(subject, count))]);
         }
     }
     console.log();

@@ -26,10 +26,11 @@ const FLEETS = {
     8: Array(8).fill(SHARE),
     [WEAK]: [SHARE, SHARE, SHARE / 5],
 };
+/** Jobs are only read in batches with `concurrency`. */
 const SUBJECTS = {
     discoveryOnly: { discoveryOnly: true },
-    'this package': {},
-    'with atLeastOnce': { atLeastOnce: true },
+    'this package': { concurrency: 1000 },
+    'with atLeastOnce': { atLeastOnce: true, concurrency: 1000 },
 };
 
 async function messagesPerSecond(shares, options) {

@@ -141,7 +141,7 @@ const MANAGER_CHECKS = {
     logger: checkLogger,
     maxBrokers: validate.integer(1, 1_000_000),
     name: (value, label) => (typeof value === 'string' ? checkName : checkNames)(value, label),
-    maxMessageBytes: validate.integer(1_000_000, 2 ** 29),
+    maxMessageBytes: validate.integer(1_000_000, MAX_MESSAGE_BYTES),
     maxOutboxBytes: validate.integer(1024, 2 ** 32),
     passive: validate.boolean,
     atLeastOnce: validate.boolean,

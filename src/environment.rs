@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ffi::c_void;
 use std::panic;
 use std::rc::{Rc, Weak};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use imqueue_common::Waker;
@@ -23,6 +23,9 @@ use crate::cleanup_hook;
 #[derive(Debug)]
 pub struct Environment {
     id: u32,
+    /// Whether a wakeup is queued but hasn't started running yet. It's outside the lock, which the
+    /// waking thread often still holds when JavaScript runs.
+    is_pending: Arc<AtomicBool>,
 }
 
 #[napi]
@@ -32,26 +35,23 @@ impl Environment {
     #[napi(constructor, catch_unwind)]
     pub fn new(env: &Env, wake: Function<'_, (), ()>) -> Result<Self> {
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        let is_pending = Arc::new(AtomicBool::new(false));
+        let shared = Arc::clone(&is_pending);
         let function = wake
             .build_threadsafe_function::<()>()
             .weak::<true>()
             .callee_handled::<false>()
             .build_callback(move |_| {
-                clear_pending(id);
+                // From now on, an update needs another wakeup.
+                shared.store(false, Ordering::SeqCst);
                 Ok(())
             })?;
-        wake_functions().insert(
-            id,
-            Wake {
-                function,
-                pending: false,
-            },
-        );
+        wake_functions().insert(id, Wake(function));
 
         // Hooks run in reverse order, so when a worker thread exits, ours runs before the one that
         // Node.js uses to close the wake function.
         cleanup_hook::add(env, CLEANUP, id).inspect_err(|_| close_all(id))?;
-        Ok(Self { id })
+        Ok(Self { id, is_pending })
     }
 
     /// Keeps the event loop alive until [`unrefer`](Self::unrefer) is called.
@@ -82,17 +82,14 @@ impl Environment {
 impl Environment {
     /// Returns the callback that native threads use to wake JavaScript.
     pub(crate) fn waker(&self) -> Waker {
-        let id = self.id;
+        let (id, is_pending) = (self.id, Arc::clone(&self.is_pending));
         Arc::new(move || {
-            if let Some(wake) = wake_functions().get_mut(&id)
-                && !wake.pending
+            if !is_pending.swap(true, Ordering::SeqCst)
+                && let Some(wake) = wake_functions().get(&id)
             {
                 // This only fails while Node.js is closing the function, and by then JavaScript has
                 // stopped reading.
-                let status = wake
-                    .function
-                    .call((), ThreadsafeFunctionCallMode::NonBlocking);
-                wake.pending = status == Status::Ok;
+                wake.0.call((), ThreadsafeFunctionCallMode::NonBlocking);
             }
         })
     }
@@ -138,11 +135,7 @@ impl<T> Close for Owned<T> {
 /// A weak thread-safe function, which doesn't keep the event loop alive on its own.
 type WakeFunction = ThreadsafeFunction<(), (), (), Status, false, true, 0>;
 
-struct Wake {
-    function: WakeFunction,
-    /// Whether a wakeup is queued but hasn't started running yet.
-    pending: bool,
-}
+struct Wake(WakeFunction);
 
 impl Wake {
     #[expect(
@@ -151,9 +144,9 @@ impl Wake {
     )]
     fn keep_alive(&mut self, env: &Env, on: bool) -> Result<()> {
         if on {
-            self.function.refer(env)
+            self.0.refer(env)
         } else {
-            self.function.unref(env)
+            self.0.unref(env)
         }
     }
 }
@@ -176,14 +169,6 @@ fn wake_functions() -> MutexGuard<'static, BTreeMap<u32, Wake>> {
     WAKE_FUNCTIONS
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Called just before an environment's wake function runs, so that later updates trigger another
-/// wakeup.
-fn clear_pending(id: u32) {
-    if let Some(wake) = wake_functions().get_mut(&id) {
-        wake.pending = false;
-    }
 }
 
 static CLEANUP: cleanup_hook::Hook = cleanup;

@@ -33,7 +33,7 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
         const { code, stderr, stdout } = await bench('backlog --largest 2000');
 
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
-        expect(stdout.match(/^\| (\d[\d,]*|core.*|this.*) \| /gm)).toHaveLength(9 + 2 + 4);
+        expect(stdout.match(/^\| (\d[\d,]*|core.*|this.*) \| /gm)).toHaveLength(12 + 2 + 4);
         expect(stdout).not.toMatch(/NaN|undefined/);
     });
 
@@ -51,6 +51,14 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
         expect(stdout.match(/^\| [^|]+( \| [\d.,]+( †)?){4} \|$/gm)).toHaveLength(4);
         expect(stdout.match(/^\| [^|]+( \| [\d.,]+( †)?){2} \|$/gm)).toHaveLength(3);
+    });
+
+    it('measures what the defaults cost', async () => {
+        const { stderr, stdout } = await bench('defaults --ms 100 --rounds 1');
+
+        // The exit code depends on the machine's speed.
+        expect(stderr).toBe('');
+        expect(stdout.match(/^\| [^|]+( \| [1-9][\d,]*( †)?){3} \|$/gm)).toHaveLength(4);
     });
 
     it('rejects an unoptimized addon', async () => {

@@ -12,6 +12,10 @@ class DeferredNotifications {
     #notifications = [];
     #next = 0;
 
+    get isEmpty() {
+        return this.#notifications.length === 0;
+    }
+
     /**
      * Returns a callback that is safe to pass to the addon. `deliver()` runs the handler later.
      *

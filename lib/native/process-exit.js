@@ -113,7 +113,12 @@ let isFlushing = false;
  * @type {Map<() => Promise<boolean>, (signal: string) => void>}
  */
 const queueShutdowns = new Map();
-let isSignaled = false;
+/**
+ * The last signal that we received, if any.
+ *
+ * @type {NodeJS.Signals | undefined}
+ */
+let lastSignal;
 /**
  * When step 2 began, if it has.
  *
@@ -165,7 +170,7 @@ function onExit(code = process.exitCode) {
     if (!isFlushing) {
         isFlushing = true;
         for (const hooks of [...exitHooks]) {
-            hooks.flush(Math.max(exitDeadline - now(), 0), isError, isSignaled);
+            hooks.flush(Math.max(exitDeadline - now(), 0), isError, hasReceivedSignal());
         }
         isFlushing = false;
     }
@@ -205,13 +210,27 @@ function updateListeners() {
 }
 
 /**
- * Hides our listener for the rest of this turn. Many libraries only raise a signal again if no one
+ * Call this after resolving a `send()`. With core, a signal's listener that only awaits sends
+ * finishes in the turn that it started in, so it must not see our listener afterward either.
+ */
+function hideFromShutdownHooks() {
+    if (lastSignal && process.listeners(lastSignal).includes(onSignal)) {
+        // A signal can arrive before the next immediate, so only hide from the promise callbacks. A
+        // tick that's queued from a microtask runs after all the others.
+        hideListener(lastSignal, show => Promise.resolve().then(() => process.nextTick(show)));
+    }
+}
+
+/**
+ * Hides our listener until `schedule` calls back. Many libraries only raise a signal again if no one
  * else is listening, so we need to look absent but still catch it.
  *
  * Node.js stops catching a signal when it sees the `removeListener` event for the last listener, so
  * we hold those events back until ours is reinstalled.
+ *
+ * @type {(signal: NodeJS.Signals, schedule: (show: () => void) => unknown) => void}
  */
-function hideListener(/** @type {NodeJS.Signals} */ signal) {
+function hideListener(signal, schedule) {
     const observers = emitter
         .off('removeListener', onListenerRemoved)
         .rawListeners('removeListener');
@@ -220,7 +239,7 @@ function hideListener(/** @type {NodeJS.Signals} */ signal) {
     const buffer = (/** @type {unknown[]} */ ...removal) => removals.push(removal);
 
     emitter.removeAllListeners('removeListener').on('removeListener', buffer).off(signal, onSignal);
-    setImmediate(() => {
+    schedule(() => {
         emitter.off('removeListener', buffer).on('removeListener', onListenerRemoved);
         observers.forEach(observer => emitter.on('removeListener', /** @type {any} */ (observer)));
         updateListeners();
@@ -237,14 +256,14 @@ function onListenerRemoved(/** @type {any} */ event) {
 
 /** Steps 1 and 2 above. */
 async function onSignal(/** @type {NodeJS.Signals} */ signal) {
-    isSignaled = true;
+    lastSignal = signal;
     if (shutdownBeganAt !== undefined) {
         if (now() - shutdownBeganAt > REPEAT_MS) {
             process.exit(128 + constants.signals[signal]);
         }
     } else if (process.listeners(signal).some(listener => listener !== onSignal)) {
         debug('%s: other code listens for this signal and is responsible for exiting', signal);
-        hideListener(signal);
+        hideListener(signal, setImmediate);
         after(IGNORED_AFTER_MS, () => queueShutdowns.forEach(onIgnored => onIgnored(signal)));
     } else {
         debug('%s: shutting down %d queues, then exiting', signal, queueShutdowns.size);
@@ -256,17 +275,18 @@ async function onSignal(/** @type {NodeJS.Signals} */ signal) {
 }
 
 function hasReceivedSignal() {
-    return isSignaled;
+    return lastSignal !== undefined;
 }
 
 /** Whether the process is exiting, or has been told to by a signal. */
 function isExiting() {
-    return isSignaled || exitDeadline !== undefined;
+    return hasReceivedSignal() || exitDeadline !== undefined;
 }
 
 module.exports = {
     SHUTDOWN_ADVICE,
     hasReceivedSignal,
+    hideFromShutdownHooks,
     isExiting,
     shutDownOnSignal,
     watchProcessExit,

@@ -9,7 +9,13 @@ const { withCode } = require('../util/logger.js');
 const { callUser } = require('../util/user-code.js');
 const { MessageBuilder } = require('./message-builder.js');
 const { checkSize, isReplyQueue } = require('./packet.js');
-const { keyOf, publishSettleMs, readerSettings, shutdownTimeoutMs } = require('./settings.js');
+const {
+    awaitedResults,
+    keyOf,
+    publishSettleMs,
+    readerSettings,
+    shutdownTimeoutMs,
+} = require('./settings.js');
 const { PendingCalls } = require('./pending-calls.js');
 const { Reader } = require('./reader.js');
 const { RunningMessages } = require('./running-messages.js');
@@ -137,7 +143,8 @@ class Queue {
     }
 
     /**
-     * Hands a message to the transport, without waiting for a broker to confirm it.
+     * Hands a message to the transport. For a job, it resolves once that has left the process, but
+     * doesn't wait for a broker to confirm it.
      *
      * @param {string} to - the destination queue's name
      * @param {any} message
@@ -422,6 +429,7 @@ class Queue {
             hasLeases: settings.leaseTtl !== undefined,
             imq: this.#imq,
             isAtLeastOnce: managerSettings.atLeastOnce,
+            isAwaited: awaitedResults(managerSettings),
             isDestroyed: () => this.#state === 'destroyed',
             key: this.#key,
             logger: this.#pool.logger,
@@ -465,7 +473,8 @@ class Queue {
 
     #openSubscriber(/** @type {string} */ channel) {
         const transport = this.#handle.open();
-        const receiver = new Subscriber(++lastId, channel, this.#reportError);
+        const isAwaited = awaitedResults(this.#pool.settings);
+        const receiver = new Subscriber(++lastId, channel, this.#reportError, isAwaited);
 
         debug('queue %s: subscribing to %s', this.#key, channel);
         const ready = transport.openReceiver(receiver, requestId =>

@@ -37,7 +37,8 @@ class MessageBuilder {
      * @throws {Error} if the delay is invalid, or if the message can't be encoded and isn't a reply
      */
     build(id, to, message, delay, answers) {
-        const callTimeout = this.#callTimeoutOf(message);
+        // This is how the transport tells a call from a job. 0 means that it has no time limit.
+        const callTimeout = this.isCall(message) ? callTimeoutMs(this.#imq.options) : undefined;
         const delayMs = readDelay(delay);
         /** @type {import('./packet.js').Envelope} */
         const envelope = { id, message, from: this.#imq.name };
@@ -65,23 +66,6 @@ class MessageBuilder {
             message?.from === this.#imq.name &&
             typeof message.method === 'string'
         );
-    }
-
-    /**
-     * Returns the timeout for an rpc request that the transport needs to track until its reply
-     * arrives, because it can time out or be resent.
-     *
-     * @param {any} message
-     * @returns {number | undefined} the timeout in ms, 0 for no limit, or `undefined` for any other
-     *     message
-     */
-    #callTimeoutOf(message) {
-        if (!this.isCall(message)) {
-            return undefined;
-        }
-        const timeout = callTimeoutMs(this.#imq.options);
-
-        return timeout > 0 || this.#pool.settings.atLeastOnce ? timeout : undefined;
     }
 
     /**

@@ -10,8 +10,11 @@ const { loadBinding } = require('../native/load.js');
 const { oneLine } = require('../util/logger.js');
 const { withErrorCode } = require('../util/codes.js');
 
-/** The default `maxMessageBytes`. Decoding a message takes up to four times its size in memory. */
-const MAX_MESSAGE_BYTES = 32 * 1024 * 1024;
+/**
+ * The default and highest `maxMessageBytes`, which is Redis's own limit. Decoding a message takes up
+ * to four times its size in memory.
+ */
+const MAX_MESSAGE_BYTES = 512 * 1024 * 1024;
 
 /**
  * @typedef {object} Envelope

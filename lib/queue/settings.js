@@ -2,10 +2,13 @@
 
 // Turns queue options and core's environment variables into transport settings.
 
+const { types } = require('node:util');
+
 const validate = require('../util/validate.js');
-const { toMs } = require('../util/time.js');
+const { isPromise, toMs } = require('../util/time.js');
 
 /** @import { QueueOptions } from '../native/types.js' */
+/** @typedef {(result: unknown) => result is Promise<unknown>} IsAwaited */
 
 /**
  * The default `safeDeliveryTtl`. It has to match the latest core's, since a stock service requeues
@@ -61,6 +64,17 @@ function readerSettings(options, managerSettings) {
     };
 }
 
+/**
+ * Returns a test for whether to await what a handler has returned. Core ignores that value, and
+ * awaiting a query builder runs it again. So only real promises count, from any realm, unless the
+ * user has set an option that depends on the result.
+ *
+ * @type {(managerSettings: import('../options.js').Settings) => IsAwaited}
+ */
+function awaitedResults({ atLeastOnce, concurrency }) {
+    return atLeastOnce || concurrency !== undefined ? isPromise : types.isPromise;
+}
+
 /** Reads the `publishSettleTime` option, falling back to IMQ_PUBLISH_SETTLE_TIME. */
 function publishSettleMs(/** @type {QueueOptions} */ { publishSettleTime }) {
     return toMs(
@@ -101,6 +115,7 @@ function keyOf(imq, name) {
 }
 
 module.exports = {
+    awaitedResults,
     keyOf,
     publishSettleMs,
     readDelay,

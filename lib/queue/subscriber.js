@@ -1,6 +1,5 @@
 'use strict';
 
-const { isPromise } = require('../util/time.js');
 const { inEmptyContext } = require('../util/user-code.js');
 const { parseJson } = require('./packet.js');
 
@@ -13,6 +12,7 @@ const { parseJson } = require('./packet.js');
  * @implements {Receiver}
  */
 class Subscriber {
+    #isAwaited;
     #reportError;
     /** @type {Function[]} */
     handlers = [];
@@ -21,10 +21,12 @@ class Subscriber {
      * @param {number} id - identifies this receiver to the transport
      * @param {string} channel - the channel name, without the prefix
      * @param {ReportError} reportError
+     * @param {import('./settings.js').IsAwaited} isAwaited
      */
-    constructor(id, channel, reportError) {
+    constructor(id, channel, reportError, isAwaited) {
         this.id = id;
         this.channel = channel;
+        this.#isAwaited = isAwaited;
         this.#reportError = reportError;
     }
 
@@ -40,7 +42,7 @@ class Subscriber {
                 // Parse the payload for each handler, since they may modify the result.
                 const result = inEmptyContext(() => handler(parseJson(payload)));
 
-                if (isPromise(result)) {
+                if (this.#isAwaited(result)) {
                     result.then(undefined, this.#onHandlerFailed);
                 }
             } catch (error) {

@@ -113,6 +113,7 @@ impl TransportOptions {
     pub(super) fn into_settings(self) -> Result<Settings> {
         let mut routing = RoutingConfig {
             outbox_bytes: self.outbox_bytes.map(|bytes| bytes as usize),
+            is_write_timeout_set: self.routing.contains_key("writeTimeout"),
             ..RoutingConfig::default()
         };
         for (name, ms) in self.routing {

@@ -32,6 +32,7 @@ const UNDER_CORE_ACL = new RegExp(
         '^jobs: all 100 scheduled',
         '^concurrency',
         '^calls: a restart',
+        '^resets: ',
     ].join('|'),
 );
 

@@ -47,6 +47,11 @@ pub fn presence_key(queue: &str) -> String {
     format!("{queue}:reader-presence")
 }
 
+/// A string that holds a copy of one batch while it's on its way to a reader without leases.
+pub fn batch_copy_key(queue: &str, id: u64) -> String {
+    format!("{queue}:{id:016x}:batch-copy")
+}
+
 /// The lock held by the process that sweeps a broker. Processes with different sweep settings use
 /// different locks, based on `settings_hash`.
 pub fn sweeper_key(prefix: &str, settings_hash: u64) -> String {

@@ -42,9 +42,10 @@ impl Transport {
 
     /// Queues a message, to be written at [`end_turn`](Self::end_turn) or after about 1 ms.
     ///
-    /// Returns `true` if no broker is usable, too much is already waiting, or it's a job that the
-    /// outbox has no room for. The message is queued anyway, but the sender should wait for
-    /// [`Notification::Accepted`] or [`Notification::Failed`].
+    /// Returns `true` if the sender should wait for [`Notification::Accepted`] or
+    /// [`Notification::Failed`]. A job waits until it has left the process. Any message waits if
+    /// it's *blocked*: no broker is usable, too much is already waiting, or it's a job that the
+    /// outbox has no room for.
     ///
     /// A call with a timeout only waits until the very first broker connects. rpc starts its timer
     /// when `send()` resolves, so any other wait would extend the timeout.
@@ -54,15 +55,16 @@ impl Transport {
             true => self.0.allowance.reserve(message.packet.as_bytes()),
             false => Room::NotNeeded,
         };
-        let is_blocked = unsent > MAX_UNSENT_BYTES
+        let is_held_up = unsent > MAX_UNSENT_BYTES
             || !self.0.is_available.load(Relaxed)
             || matches!(room, Room::Lacking);
         let has_timeout = message.call.is_some_and(|call| call.timeout.is_some());
-        let is_awaited = is_blocked && !(has_timeout && self.0.has_connected.load(Relaxed));
+        let is_blocked = is_held_up && !(has_timeout && self.0.has_connected.load(Relaxed));
+        let is_awaited = is_blocked || message.awaits_write();
         self.0.post(
             Input::Send {
                 message,
-                is_awaited,
+                is_blocked,
                 room,
             },
             false,

@@ -47,8 +47,18 @@ function useList(world, brokers, options) {
     return manager;
 }
 
+const MB = 1_000_000;
+
+/** Returns a function that reports this process's peak memory growth since now, in MB. */
+function watchMemory() {
+    const before = process.memoryUsage.rss();
+
+    return () => Math.round((1024 * process.resourceUsage().maxRSS - before) / MB);
+}
+
 module.exports = {
     CORE_ACL,
+    MB,
     SAFE,
     deadLetters,
     failureCounts,
@@ -60,5 +70,6 @@ module.exports = {
     scheduled,
     setMaxMemory,
     useList,
+    watchMemory,
     withoutBackoff,
 };

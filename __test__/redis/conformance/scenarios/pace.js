@@ -1,68 +1,31 @@
 'use strict';
 
 // A consumer that meets a backlog. Core's one message per round trip protects its services, so
-// without `concurrency`, we must too. See busy-process.js for the pace of a busy event loop.
+// without `concurrency`, we must too. Calls are batched until 64 of them are running. See
+// unreturned-work.js for jobs, and busy-process.js for the pace of a busy event loop.
 
 const { once } = require('node:events');
 const { createInterface } = require('node:readline');
 
 const { Redis } = require('ioredis');
 
-const { sum, times } = require('../../../../harness/helpers.js');
+const { times } = require('../../../../harness/helpers.js');
 const { block, sleep } = require('../../../../harness/wait.js');
-const { SAFE, onAll, scenario } = require('./helpers.js');
+const {
+    MODES,
+    backlog,
+    createPool,
+    createWorker,
+    distantBacklog,
+    pushCalls,
+} = require('./backlog-helpers.js');
+const { scenario } = require('./helpers.js');
 
 /** The most messages in one read, and the number of running handlers at which batching stops. */
 const BATCH = 64;
 
-const MODES = {
-    default: {},
-    safeDelivery: { options: SAFE },
-    atLeastOnce: { manager: { atLeastOnce: true } },
-};
-
-const backlog = async (world, queue = 'Work') => sum(await onAll(world, 'LLEN', `imq:${queue}`));
-
 /** For handlers that send messages of their own, which `world.settle()` would take for a stall. */
 const allFinish = world => world.expectEqual('every message finishes', () => world.lost, 0, 60_000);
-
-/** Adds brokers with a 5 ms round trip, and leaves `count` messages on each. */
-async function distantBacklog(world, brokers, count) {
-    for (let index = 0; index < brokers; index += 1) {
-        const { broker, proxy } = await world.remoteBroker();
-
-        proxy.latency = 5;
-        await world.push(broker, count);
-    }
-}
-
-/** Creates a queue whose messages only count as received if `handler` says so. */
-function createWorker(world, options, handler) {
-    return world.createQueue('Work', options).removeAllListeners('message').on('message', handler);
-}
-
-/**
- * Returns a function that runs a query on one of the `free` connections, which are functions too. It
- * returns false instead if `maxWaiting` queries are already waiting for one.
- */
-function createPool(free, maxWaiting) {
-    const waiting = [];
-
-    return async function query() {
-        if (waiting.length >= maxWaiting) {
-            return false;
-        }
-        const connection = free.pop() ?? (await new Promise(resolve => waiting.push(resolve)));
-
-        await connection();
-        if (waiting.length > 0) {
-            waiting.shift()(connection);
-        } else {
-            free.push(connection);
-        }
-        return true;
-    };
-}
 
 /** Uses the CPU, for times that are too short for `block()`. */
 function compute(ms) {
@@ -79,10 +42,10 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
                 4 * BATCH,
             );
 
-            await distantBacklog(world, 3, 1000);
-            await createWorker(world, options, async job => {
+            await distantBacklog(world, 3, 1000, 'calls');
+            await createWorker(world, options, async call => {
                 if (await query()) {
-                    world.receive(job);
+                    world.receive(call);
                 }
             }).start();
         },
@@ -99,14 +62,15 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
 
             world.defer(() => clients.forEach(client => client.disconnect()));
             await Promise.all(connections.map(connection => connection()));
-            await world.push(broker, 4000);
-            await createWorker(world, options, async job => {
+            await world.push(broker, 2000);
+            await pushCalls(world, broker, 4000);
+            await createWorker(world, options, async message => {
                 compute(0.5);
-                // A connection finishes one query per turn, so the pool finishes two jobs at most.
+                // A connection finishes one query per turn, so the pool finishes two messages at most.
                 for (let count = 0; count < 5; count += 1) {
                     world.check('a query gets a connection', await query());
                 }
-                world.receive(job);
+                world.receive(message);
             }).start();
         },
     };
@@ -128,18 +92,18 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
                 block(2);
             })();
             for (const broker of brokers) {
-                await world.push(broker, COUNT);
+                await pushCalls(world, broker, COUNT);
             }
-            await createWorker(world, options, job => {
-                const broker = Math.floor((job.number - 1) / COUNT);
+            await createWorker(world, options, call => {
+                const broker = Math.floor((call.number - 1) / COUNT);
 
                 // Each broker can still deliver the batch that it was reading at the limit.
-                if (finishers.length >= BATCH && (job.number - 1) % COUNT >= 2 * BATCH) {
+                if (finishers.length >= BATCH && (call.number - 1) % COUNT >= 2 * BATCH) {
                     world.checkAbove('the turn of each start', turn, lastTurns[broker]);
                 }
                 lastTurns[broker] = turn;
                 compute(0.5);
-                world.receive(job);
+                world.receive(call);
                 return new Promise(resolve => finishers.push(resolve));
             }).start();
             await allFinish(world);
@@ -155,12 +119,12 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
             let running = 0;
             let peak = 0;
 
-            await distantBacklog(world, 2, 600);
-            await createWorker(world, options, async job => {
+            await distantBacklog(world, 2, 600, 'calls');
+            await createWorker(world, options, async call => {
                 peak = Math.max(peak, ++running);
                 await sleep(50);
                 running -= 1;
-                world.receive(job);
+                world.receive(call);
             }).start();
             await world.settle(10_000);
             // A batch from each broker, and then at most two messages in each of ten round trips.
@@ -233,13 +197,13 @@ function startDoomedWorker(world, work, manager) {
     return child;
 }
 
-exports['pace: a killed consumer loses at most a batch per broker more than with core'] = {
+exports['pace: a killed consumer loses at most a batch of calls per broker more than with core'] = {
     brokers: 0,
     // The comparison with the control allows for half of this.
     inFlight: 2 * 3 * BATCH,
     settleTimeout: 1000,
     async run(world) {
-        await distantBacklog(world, 3, 1000);
+        await distantBacklog(world, 3, 1000, 'calls');
         const work = `started < 1500 ? sleep(100) : process.kill(process.pid, 'SIGKILL')`;
 
         await once(startDoomedWorker(world, work), 'close');
@@ -273,28 +237,20 @@ const ENDINGS = {
     'a blocked event loop': 'block(120_000)',
 };
 
-/**
- * Starts a worker that reads at core's pace, because its first 64 handlers never finish. Its turns
- * are so long that it's always holding a message from each broker.
- */
+/** Starts a worker whose turns are so long that it's always holding a job from each broker. */
 async function startPacedWorker(world, ending, settings) {
-    const packet = index => JSON.stringify({ id: `hangs-${index}`, message: { hangs: true } });
-
-    await world.fleet.brokers[0].call('LPUSH', 'imq:Work', ...times(BATCH, packet));
     const child = world.process(
         `const block = ${block};
-        let [finished, hanging] = [0, 0];
+        let finished = 0;
         const keepBusy = () => (block(5), setImmediate(keepBusy).unref());
 
         process.channel.ref();
-        await queue.on('message', ({ hangs, number }) => {
-            if (hangs) {
-                if (++hanging === ${BATCH}) process.send('paced', keepBusy);
-                return new Promise(() => {});
-            }
+        await queue.on('message', ({ number }) => {
             require('node:fs').writeSync(1, number + '\\n');
             if (++finished === 100) process.nextTick(() => ${ending});
-        }).start();`,
+        }).start();
+        await manager.ready();
+        process.send('started', keepBusy);`,
         { ...settings, name: 'Work' },
     );
 
@@ -312,7 +268,7 @@ for (const [mode, settings] of Object.entries(MODES)) {
                     const started = [];
                     const waiting = async broker =>
                         (await broker.call('LRANGE', 'imq:Work', 0, -1))
-                            .flatMap(packet => JSON.parse(packet).message.number ?? [])
+                            .map(packet => JSON.parse(packet).message.number)
                             .toReversed();
 
                     createInterface(child.stdout).on('line', line => {
@@ -333,9 +289,7 @@ for (const [mode, settings] of Object.entries(MODES)) {
                             pushed,
                         );
                     }
-                    const receive = job => job.hangs || world.receive(job);
-
-                    await createWorker(world, settings.options, receive).start();
+                    await world.queue(settings.options);
                 },
                 { manager: settings.manager },
             );

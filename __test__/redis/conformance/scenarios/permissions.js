@@ -34,6 +34,7 @@ exports['permissions: a forbidden EVAL logs one warning that explains the cost']
             /forbids EVAL.*at most two messages/,
         );
     },
+    { manager: { concurrency: 100 } },
 );
 
 exports['permissions: a client shuts down promptly without CLIENT UNBLOCK'] = scenario(

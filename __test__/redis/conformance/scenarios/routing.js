@@ -128,6 +128,7 @@ exports['messages rerouted from a full shared broker stay in their own cluster']
 
 exports['messages written to a permanently frozen broker fail with ERR_OUTCOME_UNKNOWN'] = {
     inFlight: 10,
+    manager: { routing: { sendTimeout: 6000 } },
     settleTimeout: 500,
     async run(world, broker) {
         const queue = await world.queue();

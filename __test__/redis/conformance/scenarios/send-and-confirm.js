@@ -139,8 +139,8 @@ async function senderWithWakeupCount(world) {
 }
 
 // A lazy confirmation waits for its transport's next tick. So if both kinds were lazy, or both were
-// eager, the ordinary sender would be woken once per round. The exact rules are tested in
-// crates/transport/src/simulation/directed/wakeups.rs.
+// eager, the ordinary sender would be woken twice per round: once to resolve `send()`, and once for
+// the confirmation. The exact rules are tested in crates/transport/src/simulation/directed/wakeups.rs.
 exports['sendAndConfirm: its confirmations wake the event loop, but ordinary ones wait'] = scenario(
     async world => {
         const ROUNDS = 400;
@@ -151,7 +151,11 @@ exports['sendAndConfirm: its confirmations wake the event loop, but ordinary one
             await ordinary.queue.send('Work', world.message(), 0, () => {});
             await world.manager.sendAndConfirm(queue, 'Work', world.message());
         }
-        world.checkBelow('few rounds wake the ordinary sender', ordinary.wakeups, ROUNDS / 2);
+        world.checkBelow(
+            'few rounds wake the ordinary sender twice',
+            ordinary.wakeups,
+            1.5 * ROUNDS,
+        );
         // Don't read any sooner, since incoming messages wake the event loop too.
         await world.queue();
     },

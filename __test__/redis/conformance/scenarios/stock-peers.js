@@ -155,3 +155,18 @@ exports['abandoned leases from every core version are requeued'] = {
         );
     },
 };
+
+exports['stock peer: three messages of 40 MB arrive whole'] = {
+    brokers: 3,
+    settleTimeout: 20_000,
+    async run(world) {
+        const text = 'x'.repeat(40_000_000);
+        const ours = await world.queue();
+        const stock = await world.stockQueue('Stock');
+
+        ours.on('message', message => world.check('the text is whole', message.text === text));
+        for (let count = 0; count < 3; count += 1) {
+            await stock.send('Work', { ...world.message(), text });
+        }
+    },
+};

@@ -69,7 +69,7 @@ describe('stats().calls', () => {
         native.isBusy = true;
         call();
         await advance(5000);
-        await native.emit('onAccepted', native.sent[0].seq);
+        await native.emit('onAccepted', [native.sent[0].seq]);
         await advance(999);
         expect(counts()).toEqual(NONE);
         await advance(1);

@@ -35,7 +35,7 @@ describe('the pool', () => {
 
         expect(native.options).toMatchObject({
             firstQueue: 'imq:Work',
-            maxMessageBytes: 32 * 1024 * 1024,
+            maxMessageBytes: 512 * 1024 * 1024,
             owner: `pid:${process.pid}:host:${hostname()}`,
             routing: { writeTimeout: 4321 },
         });

@@ -1,6 +1,7 @@
 'use strict';
 
 const { AsyncLocalStorage } = require('node:async_hooks');
+const { runInNewContext } = require('node:vm');
 const { gzipSync } = require('node:zlib');
 
 const {
@@ -105,7 +106,8 @@ describe('handlers', () => {
         const once = jest.fn();
 
         queue.once('message', once);
-        await native.deliver([aPacket({ id: 'a', message: 1 }), aPacket({ id: 'b', message: 2 })]);
+        await native.deliver([aPacket({ id: 'a', message: 1 })]);
+        await native.deliver([aPacket({ id: 'b', message: 2 })]);
         expect(handler.mock.calls).toEqual([
             [1, 'a', CLIENT],
             [2, 'b', CLIENT],
@@ -127,6 +129,43 @@ describe('handlers', () => {
         await finish();
         expect(native.outcomes).toEqual([{ id, isUrgent, outcome: 'finished' }]);
         expect(native.endTurn).toHaveBeenCalledTimes(isUrgent ? 1 : 0);
+    });
+
+    it.each([
+        ['end their batch at the first job', {}, 2, true],
+        ['end their batch at the first job with atLeastOnce', { atLeastOnce: true }, 2, true],
+        ['run the whole batch with concurrency', { concurrency: 5 }, 3, false],
+    ])('%s', async (_, managerOptions, count, hasPacedJob) => {
+        const { handler, native } = await startQueue({}, managerOptions);
+
+        await native.deliver([aPacket(), aPacket({ message: 'job' }), aPacket()]);
+        expect(handler).toHaveBeenCalledTimes(count);
+        expect(native.dispatched.mock.calls).toEqual([[expect.any(Number), 0, hasPacedJob]]);
+    });
+
+    it.each([
+        ["aren't awaited by default", {}, {}, 0],
+        ["aren't awaited with safeDelivery", SAFE, {}, 0],
+        ['are awaited with concurrency', {}, { concurrency: 5 }, 2],
+        ['are awaited with atLeastOnce', {}, { atLeastOnce: true }, 2],
+    ])('that return a thenable %s', async (_, options, managerOptions, count) => {
+        const { handler, native, queue } = await startQueue(options, managerOptions);
+        // oxlint-disable-next-line unicorn/no-thenable -- it stands in for a query builder
+        const query = { then: jest.fn() };
+
+        await queue.subscribe('News', handler.mockReturnValue(query));
+        await native.deliver([aPacket()]);
+        await native.deliverEvent('1');
+        expect(handler).toHaveBeenCalledTimes(2);
+        expect(query.then).toHaveBeenCalledTimes(count);
+    });
+
+    it('that return a promise from another realm are awaited by default', async () => {
+        const { handler, native, onError } = await startQueue();
+
+        handler.mockImplementation(() => runInNewContext('Promise').reject(FAILURE));
+        await native.deliver([aPacket()]);
+        expect(onError.mock.calls).toEqual([[FAILURE, 'OnMessage']]);
     });
 
     describe.each([

@@ -24,7 +24,7 @@ it.each([false, true])("settles with its own job's outcome (busy: %p)", async is
     const [waiting, failing, stored] = [send(), send(), send()];
 
     await native.fail([native.sent[1]], 'ERR_OUTCOME_UNKNOWN');
-    await Promise.all([0, 2].map(index => native.emit('onAccepted', native.sent[index].seq)));
+    await Promise.all([0, 2].map(index => native.emit('onAccepted', [native.sent[index].seq])));
     await confirm(2);
     expect(await failing).toMatchObject({ code: 'ERR_OUTCOME_UNKNOWN' });
     expect(await stored).toBe(idOf(native.sent[2]));

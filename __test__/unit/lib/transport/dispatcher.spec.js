@@ -31,13 +31,13 @@ it('claims and delivers each message in order, then reports the batch as finishe
         ['a', SOURCE, 0],
         ['b', SOURCE, 1],
     ]);
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, false]]);
 });
 
 it('stays busy until the last batch finishes', async () => {
     const wasIdle = [];
 
-    reader.receive.mockImplementation(() => wasIdle.push(dispatcher.isIdle));
+    reader.receive.mockImplementation(() => void wasIdle.push(dispatcher.isIdle));
     dispatcher.add(reader, BATCH - 1, SOURCE, ['a'], null);
     await dispatch('b');
 
@@ -58,7 +58,7 @@ it.each([
         await dispatch('a', 'b', 'c');
 
         expect(native.startNext).toHaveBeenCalledTimes(started);
-        expect(native.dispatched.mock.calls).toEqual([[BATCH, blockedMs]]);
+        expect(native.dispatched.mock.calls).toEqual([[BATCH, blockedMs, false]]);
     },
 );
 
@@ -69,18 +69,18 @@ it("measures a batch's time limit from when its first message starts", async () 
     jest.advanceTimersByTime(1000);
     await done;
     expect(reader.receive).toHaveBeenCalledTimes(2);
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 60]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 60, false]]);
 });
 
 it.each([
     ['the reader stops', () => (reader.wantsMore = () => false)],
     ['the transport has requeued the rest', () => native.startNext.mockReturnValueOnce(null)],
 ])('finishes the batch early when %s', async (_, interrupt) => {
-    reader.receive.mockImplementationOnce(interrupt);
+    reader.receive.mockImplementationOnce(() => void interrupt());
     await dispatch('a', 'b', 'c');
 
     expect(reader.receive).toHaveBeenCalledTimes(1);
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, false]]);
 });
 
 it('claims nothing for a reader that has closed', async () => {
@@ -88,7 +88,7 @@ it('claims nothing for a reader that has closed', async () => {
     await dispatch('a');
 
     expect(native.startNext).not.toHaveBeenCalled();
-    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0]]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, 0, false]]);
 });
 
 describe('a batch that follows another', () => {

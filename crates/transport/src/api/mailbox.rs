@@ -28,7 +28,8 @@ const TURN_TIMEOUT: Duration = Duration::from_millis(1);
 pub(crate) enum Input {
     Send {
         message: Outgoing,
-        is_awaited: bool,
+        /// Whether the sender is held back, because the message can't be written right away.
+        is_blocked: bool,
         room: Room,
     },
     Command(Command),

@@ -99,7 +99,7 @@ fn fill_batch(
     {
         callbacks += match &notification {
             Notification::Replies { packets, .. } => packets.len(),
-            Notification::Failed { seqs, .. } => seqs.len().max(1),
+            Notification::Accepted(seqs) | Notification::Failed { seqs, .. } => seqs.len().max(1),
             _ => 1,
         };
         notifications.push(notification);
@@ -177,7 +177,11 @@ mod tests {
 
     #[test]
     fn replies_never_overtake_accepted_notifications() {
-        let batches = batches((0..1000).map(Notification::Accepted).chain([replies(1)]));
+        let batches = batches(
+            (0..1000)
+                .map(|seq| Notification::Accepted(vec![seq]))
+                .chain([replies(1)]),
+        );
 
         assert!(matches!(
             batches.iter().flatten().last(),

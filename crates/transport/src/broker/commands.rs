@@ -22,6 +22,12 @@ impl Broker {
             Some(delay) => self.request(&schedule(first, delay), Purpose::Write),
             None => self.push(messages),
         }
+        if messages.iter().any(|message| message.is_awaited.get())
+            && let Some(writer) = &mut *self.writer.borrow_mut()
+        {
+            let end = writer.connection.queued();
+            writer.awaited.push_back((end, messages.to_vec()));
+        }
     }
 
     fn push(&self, messages: &[Rc<Message>]) {

@@ -26,7 +26,7 @@ use crate::client::connection::{Connection, Progress};
 use crate::client::credentials::{Authenticator, CredentialsProvider};
 use crate::client::resolver::Resolver;
 use crate::client::resp::Reply;
-use crate::routing::BrokerId;
+use crate::routing::{BrokerId, Message};
 
 /// How long a single reply can keep counting as progress. Without a limit, a peer that sends an
 /// endless reply would stall our writes forever.
@@ -80,6 +80,9 @@ pub(crate) struct Writer {
     /// Unanswered requests, oldest first. The router keeps a parallel list, so every request must
     /// be added to both.
     pub(crate) pending: VecDeque<Pending>,
+    /// Batches whose `send()` waits for them to leave the process, oldest first, each with its end
+    /// in the connection's output stream.
+    pub(crate) awaited: VecDeque<(u64, Vec<Rc<Message>>)>,
     /// The replies received so far for the oldest request.
     pub(crate) replies: Vec<Reply>,
     /// The total size of `replies`.

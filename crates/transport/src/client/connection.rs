@@ -43,6 +43,9 @@ const MAX_FRAMING_BYTES: usize = 16;
 /// The maximum size of one socket read.
 const CHUNK_BYTES: usize = 128 * 1024;
 
+/// The input buffer never reserves more than this multiple of the bytes that have arrived.
+const MAX_RESERVE_FACTOR: usize = 8;
+
 /// The string size limit for connections that don't read messages. It fits a CLIENT LIST of about
 /// 20,000 clients.
 pub(crate) const MAX_CONTROL_STRING_BYTES: usize = 8_000_000;
@@ -91,6 +94,8 @@ pub(crate) struct Connection {
     is_subscriber: bool,
     /// Total bytes written to the socket.
     pub(crate) written: u64,
+    /// How many of those the OS is known to have. TLS may still be buffering the rest.
+    pub(crate) flushed: u64,
     /// Total bytes read from the socket.
     pub(crate) received: u64,
 }
@@ -123,6 +128,7 @@ impl Connection {
                 pending_auth: None,
                 is_subscriber: args(first).next() == Some(b"SUBSCRIBE"),
                 written: 0,
+                flushed: 0,
                 received: 0,
             };
             let name = ClientName::format(target.queue, target.role, &settings.owner);
@@ -340,10 +346,12 @@ impl Connection {
                 }
             }
             drop(budget);
-            // Reserve the full size up front. Growing gradually would leave behind as much garbage
-            // as the buffer holds.
+            // Growing gradually would leave behind as much garbage as the buffer holds, so reserve a
+            // large string's full size, but only once enough has arrived to believe it.
             let wanted = self.parser.wanted_input_bytes();
-            if wanted > self.input.capacity().max(CHUNK_BYTES) {
+            if wanted > self.input.capacity().max(CHUNK_BYTES)
+                && wanted / MAX_RESERVE_FACTOR <= self.input.len()
+            {
                 self.input.reserve(wanted + CHUNK_BYTES - self.input.len());
             }
             let mut chunk = [MaybeUninit::uninit(); CHUNK_BYTES];
@@ -365,6 +373,13 @@ impl Connection {
     }
 
     fn poll_flush(&mut self, task_context: &mut task::Context<'_>) -> Poll<io::Result<()>> {
+        let writing = self.poll_write(task_context)?;
+        ready!(Pin::new(&mut self.stream).poll_flush(task_context))?;
+        self.flushed = self.written;
+        writing.map(Ok)
+    }
+
+    fn poll_write(&mut self, task_context: &mut task::Context<'_>) -> Poll<io::Result<()>> {
         while !self.output.is_empty() {
             let count = ready!(Pin::new(&mut self.stream).poll_write(task_context, &self.output))?;
             if count == 0 {
@@ -374,7 +389,7 @@ impl Connection {
             self.output.advance(count);
         }
         self.output = BytesMut::new();
-        Pin::new(&mut self.stream).poll_flush(task_context)
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -28,11 +28,13 @@ pub struct RoutingConfig {
     /// How long a broker can be silent before it's dropped, if it has also stopped its heartbeats
     /// or announced `down`. With two signs of failure, this can be shorter than `write_timeout`.
     pub ping_timeout: Duration,
-    /// How long a broker may be silent before unconfirmed messages fail with
-    /// [`OutcomeUnknown`](crate::Failure::OutcomeUnknown). That error can lead to a duplicate, so
-    /// the default outlasts typical Redis pauses, such as a fork. With `atLeastOnce`, this is how
-    /// long confirmed jobs wait before they're redelivered.
+    /// How long a broker may be silent before we try to replace its writer, and before a closing
+    /// sender's unconfirmed messages fail. With `atLeastOnce`, this is how long confirmed jobs wait
+    /// before they're redelivered. Each of those can lead to a duplicate, so the default outlasts
+    /// typical Redis pauses, such as a fork.
     pub write_timeout: Duration,
+    /// Whether the user chose `write_timeout`, which then limits every write.
+    pub is_write_timeout_set: bool,
     /// How long the lease connection may be silent before it is considered broken. This also
     /// applies to reader and subscriber connections if the broker still replies on the writer. The
     /// default leaves time to reconnect before a consumer misses five heartbeats.
@@ -45,6 +47,7 @@ pub struct RoutingConfig {
     pub send_timeout: Duration,
     /// Limits memory use during an outage. If no write has made progress for `write_timeout`, and the
     /// oldest message has waited that long, those in excess of this many bytes fail immediately.
+    /// Replies don't count.
     pub max_waiting_bytes: usize,
     /// The assumed throughput of a proxy, in bytes per second. A proxy may still be buffering bytes
     /// that have left this host, so silence only counts once they would have drained at this rate.
@@ -133,6 +136,15 @@ impl RoutingConfig {
         self.outbox_bytes.is_some()
     }
 
+    /// How long a broker that's connected and in the fleet may be silent before its unconfirmed
+    /// messages fail with [`OutcomeUnknown`](crate::Failure::OutcomeUnknown).
+    pub(crate) fn pause_timeout(&self) -> Duration {
+        match self.is_write_timeout_set {
+            true => self.write_timeout,
+            false => self.send_timeout.max(self.write_timeout),
+        }
+    }
+
     /// How long an event waits for a second broker after reaching no subscribers on the first. The
     /// event already counts as published, so a slow broker isn't worth waiting for.
     pub(crate) fn second_publish_timeout(&self) -> Duration {
@@ -197,6 +209,7 @@ impl Default for RoutingConfig {
             hung_after: ms(1000),
             ping_timeout: ms(2000),
             write_timeout: ms(5000),
+            is_write_timeout_set: false,
             read_timeout: ms(2000),
             request_timeout: ms(2000),
             send_timeout: ms(30_000),

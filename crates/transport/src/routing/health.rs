@@ -17,7 +17,7 @@
 //! | Is suspect | 300 ms of silence plus a round trip (capped at 1 s) | It gets no redeliveries, and new messages only as a last resort |
 //! | Is hung | 1 s of silence plus a round trip | `stats()` reports `hung`. With `atLeastOnce`, its messages go to another broker, if there is one. Confirmed jobs stay |
 //! | Missed its ping | 2 s of silence on any request | It's dropped if its heartbeats have stopped or it announced `down` |
-//! | Timed out | 5 s of silence | Without `atLeastOnce`, senders get `ERR_OUTCOME_UNKNOWN`. With it, confirmed jobs move too. The writer may be replaced |
+//! | Timed out | 5 s of silence | The writer may be replaced. With `atLeastOnce`, confirmed jobs move too. Without it, senders get `ERR_OUTCOME_UNKNOWN` after 30 s |
 //!
 //! Operations such as `start()` have their own silence timeouts, which don't affect broker health.
 

@@ -47,6 +47,8 @@ pub(crate) struct Message {
     pub(crate) is_rerouted: Cell<bool>,
     /// Whether the sender's `send()` is waiting, usually for the first write.
     pub(crate) is_awaited: Cell<bool>,
+    /// Whether the OS has taken all of the message's bytes. Only tracked while it's awaited.
+    pub(crate) has_left_process: Cell<bool>,
     /// Whether the message is no longer needed, because it was answered or cleared.
     pub(crate) is_obsolete: Cell<bool>,
     pub(crate) outbox_slot: Cell<Option<u64>>,
@@ -130,6 +132,7 @@ impl Message {
             is_rerouted: Cell::new(false),
             is_obsolete: self.is_obsolete.clone(),
             is_awaited: self.is_awaited.take().into(),
+            has_left_process: Cell::new(false),
             outbox_slot: self.outbox_slot.take().into(),
             room: RefCell::default(),
             ..*self

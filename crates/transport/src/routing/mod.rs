@@ -79,8 +79,8 @@ pub(crate) enum Action {
     Move(BrokerId, MoveStep, Vec<Rc<Message>>),
     /// This queue has readers, but none on this broker.
     QueueUnread(BrokerId, Rc<str>),
-    /// These messages remain in the outbox, waiting for a broker. Their `send()` may resolve.
-    KeptInOutbox(Vec<Rc<Message>>),
+    /// These messages will be kept until a broker takes them, so their `send()` may resolve.
+    Kept(Vec<Rc<Message>>),
     /// Every broker rejected these replies, so they're waiting for a retry. If the brokers are
     /// full, deleting their requests' leases is the only way to make room.
     RepliesStalled {

@@ -272,6 +272,7 @@ impl Router {
         self.write_waiting(now);
         self.fail_stale_waiting(now);
         self.expire_waiting();
+        self.release_senders();
         self.balancer.monitor.previous_tick = now;
     }
 

@@ -1,4 +1,4 @@
--- Like `pop_more.lua`, but moves each message into a lease.
+-- Moves messages into leases, until one takes the batch over a size limit. See `pop_more.lua`.
 --
 -- KEYS[1]    the queue
 -- KEYS[2..]  empty lease keys. Reply queues use the same key for every message

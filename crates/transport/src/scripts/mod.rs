@@ -22,6 +22,7 @@ pub(crate) static POP_MORE: Script = Script::new(include_str!("pop_more.lua"));
 pub(crate) static POSITIONS: Script = Script::new(include_str!("positions.lua"));
 pub(crate) static PUSH_FRONT: Script = Script::new(include_str!("push_front.lua"));
 pub(crate) static REMOVE_STRANDED: Script = Script::new(include_str!("remove_stranded.lua"));
+pub(crate) static RESTORE_BATCH: Script = Script::new(include_str!("restore_batch.lua"));
 
 pub(crate) struct Script {
     file: &'static str,

@@ -1,21 +1,32 @@
--- Pops messages until it reaches a count or size limit. A plain RPOP of many large messages would
--- double their memory use in Redis, and could exceed the client output buffer limit.
+-- Pops messages until it reaches a count or size limit, and keeps a copy for `restore_batch.lua`.
+-- A plain RPOP of many large messages would double their memory use in Redis, and could exceed the
+-- client output buffer limit.
 --
 -- KEYS[1]  the queue
--- KEYS[2]  a key that doesn't exist. Core's ACL lacks RPOP, so we move messages here and delete it
+-- KEYS[2]  a new key for the copy. Core's ACL lacks RPOP, so we first move the messages there
+-- KEYS[3]  the previous copy, or a key that doesn't exist. Deleting it lets the rest of the script
+--          run on a full Redis
 -- ARGV[1]  the maximum number of messages
 -- ARGV[2]  the byte limit
+-- ARGV[3]  the copy's lifetime, in milliseconds
 -- Returns  the packets, oldest first
-local queue, bin = KEYS[1], KEYS[2]
+local queue, copy = KEYS[1], KEYS[2]
 local count, room = tonumber(ARGV[1]), tonumber(ARGV[2])
-local taken = {}
+local pack, taken = cmsgpack.pack, {}
 
-redis.call('DEL', bin)
-while #taken < count and room > 0 do
-  local packet = redis.call('LMOVE', queue, bin, 'RIGHT', 'LEFT')
+redis.call('DEL', KEYS[3])
+-- The key only exists if the reader has given up on this read. Unlike EXISTS, this also fails
+-- before we pop anything if the ACL forbids SET.
+if redis.call('SET', copy, '', 'PX', ARGV[3], 'XX') then return taken end
+while #taken < count do
+  local packet = redis.call('LMOVE', queue, copy, 'RIGHT', 'LEFT')
   if not packet then break end
-  taken[#taken + 1] = packet
   room = room - #packet
+  if room < 0 then
+    redis.call('LMOVE', copy, queue, 'LEFT', 'RIGHT')
+    break
+  end
+  taken[#taken + 1] = packet
 end
-redis.call('DEL', bin)
+if #taken > 0 then redis.call('SET', copy, pack(taken), 'PX', ARGV[3]) end
 return taken

@@ -215,8 +215,13 @@ impl Broker {
 
     /// Sends a command on the writer, retrying after each reconnect until Redis replies or the
     /// broker is lost or gone.
-    pub(crate) async fn replied(&self, context: &Context, command: &Cmd) {
-        while self.connected(context).await && self.execute_one(context, command).await.is_err() {}
+    pub(crate) async fn replied(&self, context: &Context, command: &Cmd) -> Option<Reply> {
+        while self.connected(context).await {
+            if let Ok(reply) = self.execute_one(context, command).await {
+                return Some(reply);
+            }
+        }
+        None
     }
 
     /// Waits for the writer to answer a probe, then for [`REPLACEMENT_GRACE`]. After that, any

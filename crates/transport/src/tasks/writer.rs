@@ -70,6 +70,18 @@ impl ExpectedRedis {
     }
 }
 
+impl Writer {
+    /// Resolves the `send()` of each job that has left the process.
+    fn accept_flushed(&mut self, context: &Context) {
+        let flushed = self.connection.flushed;
+        let count = self.awaited.partition_point(|(end, _)| *end <= flushed);
+        for (_, jobs) in self.awaited.drain(..count) {
+            jobs.iter().for_each(|job| job.has_left_process.set(true));
+            context.accept(&jobs);
+        }
+    }
+}
+
 impl Broker {
     /// Keeps a writer open until the Redis is lost, then tells the router.
     pub(crate) async fn keep_connected(&self, context: &Context) {
@@ -178,6 +190,7 @@ impl Broker {
             },
             connection,
             pending: VecDeque::new(),
+            awaited: VecDeque::new(),
             replies: Vec::new(),
             reply_bytes: 0,
             replying_since: None,
@@ -259,7 +272,8 @@ impl Broker {
     /// Waits for the oldest request's replies and passes them on, even if they show that Redis is
     /// no longer the primary.
     async fn take_reply(&self, context: &Context) -> Result<(), WriterError> {
-        let (purpose, replies) = poll_fn(|task_context| self.poll_replies(task_context)).await?;
+        let (purpose, replies) =
+            poll_fn(|task_context| self.poll_replies(context, task_context)).await?;
         let not_primary = replies[0]
             .error()
             .filter(|error| is_not_primary(error))
@@ -340,6 +354,7 @@ impl Broker {
     /// Resolves once all of the oldest request's replies have arrived.
     fn poll_replies(
         &self,
+        context: &Context,
         task_context: &mut std::task::Context<'_>,
     ) -> Poll<io::Result<(Purpose, Vec<Reply>)>> {
         let mut writer = self.writer.borrow_mut();
@@ -349,7 +364,9 @@ impl Broker {
         };
         writer.waker.clone_from(task_context.waker());
         loop {
-            let reply = std::task::ready!(writer.connection.poll_reply(task_context))?;
+            let reply = writer.connection.poll_reply(task_context);
+            writer.accept_flushed(context);
+            let reply = std::task::ready!(reply)?;
             let written = writer.connection.written;
             if writer
                 .pending

@@ -32,7 +32,10 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
     };
     match action {
         Action::Write(id, messages) => {
-            accept(context, &messages);
+            // The writer accepts jobs, once they've left the process.
+            if !messages.iter().any(|message| message.is_job) {
+                context.accept(&messages);
+            }
             with_broker(id, &|broker| broker.write(&messages));
         }
         Action::Force(id, messages) => with_broker(id, &|broker| broker.force(&messages)),
@@ -48,7 +51,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
         Action::QueueUnread(id, queue) => {
             with_broker(id, &|broker| log_unread_queue(context, broker, &queue))
         }
-        Action::KeptInOutbox(messages) => accept(context, &messages),
+        Action::Kept(messages) => context.accept(&messages),
         Action::RepliesStalled {
             replies,
             cause,
@@ -62,7 +65,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
         Action::Dequeued(bytes) => drop(context.mailbox.unsent_bytes.fetch_sub(bytes, Relaxed)),
         Action::Confirmed(id, messages) => on_confirmed(context, id, &messages),
         Action::Completed(messages) => {
-            accept(context, &messages);
+            context.accept(&messages);
             confirm(context, messages.iter());
             complete_replies(context, &messages, true);
         }
@@ -88,7 +91,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
 }
 
 fn on_confirmed(context: &Rc<Context>, id: BrokerId, messages: &[Rc<Message>]) {
-    accept(context, messages);
+    context.accept(messages);
     // An in-flight call may be resent, and that write can still fail.
     let finished = messages
         .iter()
@@ -117,9 +120,10 @@ fn on_failed(
         left.key == right.key && left.lacks_room() == right.lacks_room()
     };
     for messages in messages.chunk_by(are_alike) {
-        // An rpc 1.x service would crash if its reply's `send()` rejected.
-        if is_reply_queue(&messages[0].key) {
-            accept(context, messages);
+        // An rpc 1.x service would crash if its reply's `send()` rejected. As in core, neither does
+        // a `send()` whose message may still arrive.
+        if is_reply_queue(&messages[0].key) || failure == Failure::OutcomeUnknown {
+            context.accept(messages);
         }
         let mut cause = cause.clone().unwrap_or_else(|| context.last_failure());
         if messages[0].lacks_room() {
@@ -133,8 +137,15 @@ fn on_failed(
             cause = format!("{OUTBOX_IS_FULL}, and {cause}");
         }
         let first_seq = messages.iter().map(|message| message.seq).min();
+        // Clear both flags, so that a sender only sees one outcome per message.
+        let is_watched =
+            |message: &&Rc<Message>| message.is_tracked.take() | message.is_awaited.take();
         context.emit(Notification::Failed {
-            seqs: tracked_seqs(messages).collect(),
+            seqs: messages
+                .iter()
+                .filter(is_watched)
+                .map(|message| message.seq)
+                .collect(),
             first_seq: first_seq.unwrap_or_default(),
             count: messages.len(),
             failure,
@@ -192,21 +203,15 @@ fn log_full_outbox(context: &Context, count: u64) {
     context.log(Level::Warn, LogCode::OutboxFull, line, count);
 }
 
-/// Resolves any `send()` that's waiting on these messages, unless its job lacks room in the outbox.
-fn accept(context: &Context, messages: &[Rc<Message>]) {
-    let may_resolve = messages.iter().filter(|message| !message.lacks_room());
-    for message in may_resolve.filter(|message| message.is_awaited.take()) {
-        message.start_call_timer(context.started_at.elapsed());
-        context.emit(Notification::Accepted(message.seq));
-    }
-}
-
 /// Reports the tracked messages as confirmed, and wakes the event loop if a caller is waiting.
 fn confirm<'a>(context: &Context, messages: impl Iterator<Item = &'a Rc<Message>> + Clone) {
     let is_eager = messages
         .clone()
         .any(|message| message.is_eager && message.is_tracked.get());
-    context.mailbox.confirm(tracked_seqs(messages), is_eager);
+    let tracked = messages.filter(|message| message.is_tracked.take());
+    context
+        .mailbox
+        .confirm(tracked.map(|message| message.seq), is_eager);
 }
 
 /// Tells the lease table that any replies among these messages were confirmed. A rerouted reply
@@ -256,15 +261,4 @@ fn on_state_changed(context: &Rc<Context>, broker: &Rc<Broker>, state: Connectio
     }
     broker.state_changed.notify_waiters();
     context.update_availability();
-}
-
-/// Returns the tracked messages' sequence numbers and stops tracking them, so that a sender only
-/// sees one outcome per message.
-fn tracked_seqs<'a>(
-    messages: impl IntoIterator<Item = &'a Rc<Message>>,
-) -> impl Iterator<Item = u64> {
-    messages
-        .into_iter()
-        .filter(|message| message.is_tracked.take())
-        .map(|message| message.seq)
 }

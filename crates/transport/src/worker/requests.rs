@@ -246,7 +246,8 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
     let flushed = async {
         closed.await;
         flush(context, |router, _| {
-            router.shut_down() && context.unconfirmed_events.get() == 0
+            let is_restoring = Rc::strong_count(&context.restores) > 1;
+            router.shut_down() && context.unconfirmed_events.get() == 0 && !is_restoring
         })
         .await;
     };

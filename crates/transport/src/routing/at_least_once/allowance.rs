@@ -3,10 +3,10 @@
 //! Until a broker confirms a job, ours is the only copy, so it must not be evicted. Instead, each
 //! job reserves its room up front, and a full allowance holds back new jobs:
 //!
-//! - A job with a reservation stays in the outbox until it's confirmed, so its `send()` may resolve.
-//!   `../failures.rs` has the exceptions, such as a bad key.
+//! - A job with a reservation stays in the outbox until it's confirmed, so its `send()` may resolve
+//!   once it's written. `../failures.rs` has the exceptions, such as a bad key.
 //! - A job that lacks room is still written, but can fail. Its `send()` waits until the job is
-//!   confirmed or gets a reservation.
+//!   confirmed, or is written and has a reservation.
 //!
 //! The allowance is shared with the user's thread, since that's where `send()` has to decide.
 
@@ -101,8 +101,9 @@ impl Router {
             && let room @ Room::Reserved(_) = self.outbox.allowance.reserve(&job.packet)
         {
             job.room.replace(room);
-            self.actions
-                .push(Action::KeptInOutbox(vec![Rc::clone(job)]));
+            if job.has_left_process.get() {
+                self.actions.push(Action::Kept(vec![Rc::clone(job)]));
+            }
         }
         job.is_in_outbox()
     }

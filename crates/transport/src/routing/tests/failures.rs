@@ -23,9 +23,9 @@ fn late_rejection_retries_a_timed_out_message_only_if_its_sender_was_not_told() 
     for is_fire_and_forget in [false, true] {
         let mut world = World::new(2, None);
         world.is_fire_and_forget = is_fire_and_forget;
-        (world.brokers[0].latency, world.brokers[0].rejection) = (6000, Some("READONLY"));
+        (world.brokers[0].latency, world.brokers[0].rejection) = (31_000, Some("READONLY"));
         world.send();
-        assert_eq!(world.run(7000), [0, u64::from(is_fire_and_forget)]);
+        assert_eq!(world.run(32_000), [0, u64::from(is_fire_and_forget)]);
     }
 }
 
@@ -33,9 +33,9 @@ fn late_rejection_retries_a_timed_out_message_only_if_its_sender_was_not_told() 
 fn late_confirmation_of_a_timed_out_write_is_ignored_and_only_the_last_broker_warns() {
     for count in [1, 2] {
         let mut world = World::new(count, None);
-        world.brokers[0].latency = 6000;
+        world.brokers[0].latency = 31_000;
         world.send();
-        assert_eq!(world.run(6500)[0], 0);
+        assert_eq!(world.run(31_500)[0], 0);
         let mut actions = world.other_actions.iter();
         assert_eq!(
             actions.any(|action| matches!(action, Action::LastBrokerTimedOut(0))),
@@ -229,9 +229,9 @@ fn only_outbox_messages_may_wait_beyond_max_waiting_bytes() {
 #[test]
 fn late_rejection_of_a_write_that_has_already_failed_is_ignored() {
     let mut world = World::new(1, None);
-    (world.brokers[0].latency, world.brokers[0].rejection) = (6000, Some("OOM"));
+    (world.brokers[0].latency, world.brokers[0].rejection) = (31_000, Some("OOM"));
     world.send();
-    world.run(6500);
+    world.run(31_500);
     assert_eq!(failures(&world), [Failure::OutcomeUnknown]);
     assert_eq!(world.circuit_changes, []);
 }

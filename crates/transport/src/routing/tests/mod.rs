@@ -6,6 +6,7 @@ mod failures;
 mod in_flight_calls;
 mod outbox;
 mod parked;
+mod pauses;
 mod redelivery;
 mod simulation;
 mod unread;
@@ -42,7 +43,7 @@ fn healthy_brokers_get_equal_shares() {
 
 #[test]
 fn local_stall_does_not_count_against_brokers() {
-    for (stall, outbox) in [(2000, OUTBOX), (6000, None)] {
+    for (stall, outbox) in [(2000, OUTBOX), (31_000, None)] {
         let mut world = World::new(3, outbox);
         world.load(300);
         (0..3).for_each(|_| world.send());
@@ -134,14 +135,14 @@ fn frozen_broker_is_skipped_and_its_writes_time_out() {
         )
     };
     world.brokers[0].is_frozen = true;
-    world.load(4900);
+    world.load(29_900);
     assert_eq!(stuck(&world), [[], []]);
     assert_eq!(world.circuit_changes, [(0, true)]);
 
     world.load(300);
     assert_eq!(
         stuck(&world),
-        vec![[(Failure::OutcomeUnknown, "no reply in 5000 ms".to_owned())]; 2]
+        vec![[(Failure::OutcomeUnknown, "no reply in 30000 ms".to_owned())]; 2]
     );
 }
 

@@ -110,10 +110,7 @@ impl BusyLoop {
         };
         self.fleet.transport.start_next(batch).unwrap();
         self.fleet.run(self.slice);
-        let duration = ms(self.slice);
-        self.fleet
-            .transport
-            .command(Command::Dispatched { batch, duration });
+        self.fleet.dispatched(batch, self.slice);
         self.compute_before(arrived);
         self.finish_handlers();
     }

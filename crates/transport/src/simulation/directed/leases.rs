@@ -322,7 +322,7 @@ fn unleased_message_is_sent_again_if_its_requeue_is_rejected_and_logged_if_uncon
             usize::from(is_unconfirmed)
         );
         assert!(
-            !fleet.transport.send(job(QUEUE, "b")),
+            !fleet.transport.send(job(REPLY_QUEUE, "b")),
             "there's no backpressure"
         );
     }

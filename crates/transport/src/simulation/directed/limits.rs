@@ -120,10 +120,10 @@ fn jobs_that_were_given_up_on_make_room_for_new_ones() {
     fleet.brokers[0].set_full(true);
     fleet.send(job(QUEUE, "a"));
     fleet.request(Request::CloseSender(1), 6000).unwrap();
-    assert!(
-        !fleet.transport.send(job(QUEUE, "b")),
-        "there's no backpressure"
-    );
+    // If it lacked room, it would wait for a confirmation.
+    let seq = fleet.send(job(QUEUE, "b"));
+    fleet.run(TICK);
+    assert_eq!(fleet.accepted.last(), Some(&seq));
 }
 
 #[test]

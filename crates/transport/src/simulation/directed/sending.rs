@@ -42,8 +42,8 @@ fn send_waits_while_over_16_megabytes_are_unwritten_unless_it_is_a_call_with_a_t
         ..job(QUEUE, "a")
     };
     let messages = [
-        job(QUEUE, &"x".repeat(16_000_000)),
-        job(QUEUE, "a"),
+        job(REPLY_QUEUE, &"x".repeat(16_000_000)),
+        call(None),
         call(None),
         call(Some(seconds(1))),
     ];
@@ -51,6 +51,54 @@ fn send_waits_while_over_16_megabytes_are_unwritten_unless_it_is_a_call_with_a_t
         messages.map(|message| fleet.transport.send(message)),
         [false, false, true, false]
     );
+}
+
+#[test]
+fn send_of_a_job_resolves_once_it_is_written_without_waiting_for_redis() {
+    for outbox in [None, OUTBOX] {
+        let mut fleet = Fleet::new(1, outbox);
+        fleet.brokers[0].set_frozen(true);
+        let seqs =
+            [job(QUEUE, "a"), tracked("b"), delayed("c", 100_000)].map(|job| fleet.send(job));
+        assert!(fleet.unawaited.is_empty());
+        fleet.run(TICK);
+        assert_eq!(fleet.accepted, seqs);
+        fleet.brokers[0].set_frozen(false);
+        fleet.settle();
+        assert_eq!(fleet.brokers[0].received("LPUSH"), 1);
+    }
+}
+
+#[test]
+fn job_that_an_outage_catches_unwritten_is_kept_and_its_send_resolves_after_send_timeout() {
+    for (outbox, filler) in [
+        (None, 0),
+        (OUTBOX, 0),
+        (None, 2_000_000),
+        (OUTBOX, 2_000_000),
+    ] {
+        let mut fleet = Fleet::new(1, outbox);
+        let seq = if filler > 0 {
+            // This fills the broker's window.
+            fleet.brokers[0].set_frozen(true);
+            fleet.send(job(REPLY_QUEUE, &"x".repeat(filler)));
+            fleet.send(job(QUEUE, "a"))
+        } else {
+            let banned = Command::SetBroker(address(0), Membership::Banned);
+            fleet.transport.command(banned);
+            fleet.send(job(QUEUE, "a"))
+        };
+        fleet.run(29_000);
+        assert!(!fleet.accepted.contains(&seq));
+        fleet.run(20_000);
+        assert!(fleet.accepted.contains(&seq));
+
+        fleet.brokers[0].set_frozen(false);
+        fleet.report(address(0), Membership::Up);
+        fleet.run(1000);
+        assert_eq!(fleet.brokers[0].list(QUEUE), ["a"]);
+        assert_eq!(fleet.failed, []);
+    }
 }
 
 #[test]

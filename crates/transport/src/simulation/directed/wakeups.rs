@@ -31,24 +31,26 @@ impl Fleet {
 fn confirmation_only_wakes_the_event_loop_if_it_is_eager() {
     for outbox_bytes in [None, OUTBOX] {
         let mut fleet = Fleet::without_ticks(outbox_bytes);
-        for (tracking, expected) in [(Tracking::Eager, 1), (Tracking::Lazy, 0)] {
+        // A lazy job only wakes it when it's written, and an eager one when it's confirmed.
+        for tracking in [Tracking::Eager, Tracking::Lazy] {
             for job in [job(QUEUE, "a"), delayed("b", 100_000)] {
                 let wakeups = fleet.wakeups_for([Outgoing { tracking, ..job }]);
-                assert_eq!(wakeups, expected, "{tracking:?}, {outbox_bytes:?}");
+                assert_eq!(wakeups, 1, "{tracking:?}, {outbox_bytes:?}");
             }
         }
     }
 }
 
 #[test]
-fn batch_wakes_the_event_loop_once_wherever_its_eager_messages_are() {
+fn batch_wakes_the_event_loop_once_when_written_and_once_when_confirmed_wherever_its_eager_messages_are()
+ {
     let eager = |packet| Outgoing {
         tracking: Tracking::Eager,
         ..job(QUEUE, packet)
     };
     let mut fleet = Fleet::without_ticks(OUTBOX);
     let batch = [tracked("a"), eager("b"), eager("c"), tracked("d")];
-    assert_eq!(fleet.wakeups_for(batch), 1);
+    assert_eq!(fleet.wakeups_for(batch), 2);
 }
 
 #[test]

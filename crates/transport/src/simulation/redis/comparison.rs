@@ -22,7 +22,7 @@ use crate::client::resp::{Parser, Reply};
 use crate::leases::SCRIPTS;
 use crate::scripts::{
     FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, NEXT_DUE, POP_MORE, POSITIONS, PUSH_FRONT,
-    REMOVE_STRANDED,
+    REMOVE_STRANDED, RESTORE_BATCH,
 };
 use crate::simulation::history::History;
 
@@ -208,6 +208,7 @@ fn random_command(random: &mut Rng) -> Cmd {
     let [packet, other_packet] =
         [(); 2].map(|()| pick(&["a", "b", "long one", "q:worker:1", "q:worker:2"]));
     let [end, other_end] = [(); 2].map(|()| pick(&["LEFT", "RIGHT"]));
+    let [copy, other_copy] = [(); 2].map(|()| pick(&["q:1:batch-copy", "q:2:batch-copy"]));
     let condition = pick(&["NX", "XX"]);
     let [small, other_small] = [(); 2].map(|()| random.i32(-3..4));
     let count = random.u8(1..4);
@@ -255,7 +256,8 @@ fn random_command(random: &mut Rng) -> Cmd {
         20 => FORCE_REPLIES.eval((list, "q:never-written"), (packet, other_packet)),
         21 if random.bool() => NEXT_DUE.eval("q:delayed", small),
         21 => MOVE_DUE.eval(("q:delayed", list), small),
-        22 => POP_MORE.eval((list, "q:never-written"), (count, 9)),
+        22 if random.bool() => POP_MORE.eval((list, copy, other_copy), (count, 9, 3_600_000)),
+        22 => RESTORE_BATCH.eval((list, copy, "q:never-written"), 3_600_000),
         30 => FIND_STRANDED.eval((list, "q:never-written"), (packet, other_packet)),
         31 => REMOVE_STRANDED.eval((list, "q:recent-removal"), (packet, other_packet)),
         23 => POSITIONS.eval(

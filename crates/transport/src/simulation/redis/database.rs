@@ -175,11 +175,11 @@ impl Database {
         })
     }
 
-    /// Implements SET. The transport always passes `PX ms`, optionally followed by `NX` or `GET`.
+    /// Implements SET. The transport always passes `PX ms`, optionally followed by `NX`, `XX` or `GET`.
     fn set(&mut self, key: &Bytes, value: &Bytes, options: &[Bytes]) -> Result<Reply, Rejection> {
         let option = options.get(2).map_or(&[][..], |option| &option[..]);
         let reply = match (option, self.keys.get(key).filter(|_| self.has(key))) {
-            (b"NX", Some(_)) => return Ok(Reply::Nil),
+            (b"NX", Some(_)) | (b"XX", None) => return Ok(Reply::Nil),
             (b"GET", Some(Value::String { bytes, .. })) => Reply::String(bytes.clone()),
             (b"GET", Some(_)) => return Err(WRONG_TYPE),
             (b"GET", None) => Reply::Nil,

@@ -4,11 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use mlua::{Function, Lua, Value, Variadic};
 
 use super::database::{Database, is_in_core_acl, is_write, number};
-use crate::client::resp::Reply;
+use super::{MAX_COMMAND_BYTES, encode};
+use crate::client::resp::{Parser, Reply};
 
 pub(super) struct Scripts {
     lua: Lua,
@@ -49,6 +50,23 @@ impl Scripts {
         ];
         lua.globals()
             .set("redis", lua.create_table_from(functions).unwrap())
+            .unwrap();
+        // Scripts only unpack what they've packed, so RESP can stand in for MessagePack.
+        let pack = |lua: &Lua, value: Value| {
+            let mut bytes = Vec::new();
+            encode(&to_reply(value), &mut bytes);
+            lua.create_string(bytes)
+        };
+        let unpack = |lua: &Lua, text: mlua::String| {
+            let reply = Parser::new(MAX_COMMAND_BYTES).take(&mut BytesMut::from(&*text.as_bytes()));
+            to_lua(lua, reply.unwrap().unwrap())
+        };
+        let functions = [
+            ("pack", lua.create_function(pack).unwrap()),
+            ("unpack", lua.create_function(unpack).unwrap()),
+        ];
+        lua.globals()
+            .set("cmsgpack", lua.create_table_from(functions).unwrap())
             .unwrap();
         Self {
             lua,

@@ -56,6 +56,8 @@ struct Client {
     is_muted: bool,
     /// Whether its commands are dropped.
     is_ignored: bool,
+    /// Like [`Server::one_way_cut`], for this connection alone.
+    cut: Option<Direction>,
     /// The reply to all of its writes, as if its server had become a replica.
     write_error: Option<&'static str>,
     /// Delivers events and replies to blocking pops. Dropping it closes the connection.
@@ -156,6 +158,14 @@ impl Server {
         }
     }
 
+    pub(super) fn cut_connections(&self, part_of_name: &str, cut: Option<Direction>) {
+        let mut clients = self.clients.borrow_mut();
+        let named = clients
+            .values_mut()
+            .filter(|client| client.name.contains(part_of_name));
+        named.for_each(|client| client.cut = cut);
+    }
+
     pub(super) fn reject_writes(&self, part_of_name: &str, error: &'static str) {
         for client in self.clients.borrow_mut().values_mut() {
             if client.name.contains(part_of_name) {
@@ -228,6 +238,7 @@ impl Server {
                 channel: None,
                 is_muted: false,
                 is_ignored: false,
+                cut: None,
                 write_error: None,
                 pushes,
             },
@@ -248,7 +259,10 @@ impl Server {
         let mut blocked_until = None;
         let mut has_quit = false;
         let peer = socket.peer_addr().ok()?.ip();
-        let is_cut = |directions| self.one_way_cut.get() == Some((peer, directions));
+        let is_cut = |direction| {
+            let own_cut = self.clients.borrow().get(&client).and_then(|own| own.cut);
+            own_cut == Some(direction) || self.one_way_cut.get() == Some((peer, direction))
+        };
         loop {
             if self.clients.borrow().get(&client)?.is_ignored {
                 input.clear();

@@ -9,7 +9,7 @@ use crate::client::resp::Reply;
 use crate::leases::SCRIPTS;
 use crate::scripts::{
     FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, NEXT_DUE, POP_MORE, POSITIONS, PUSH_FRONT,
-    REMOVE_STRANDED,
+    REMOVE_STRANDED, RESTORE_BATCH,
 };
 
 /// Formats a reply compactly, such as `[1 a]`.
@@ -106,11 +106,37 @@ fn pop_more_takes_the_oldest_messages_up_to_either_limit() {
     let mut redis = fixture.connect();
     redis.call("LPUSH", ("q", "a", "b", "c", "d", "e"));
 
-    for (count, bytes, reply) in [(2, 99, "[a b]"), (99, 2, "[c d]"), (99, 99, "[e]")] {
-        let pop = POP_MORE.eval(("q", "scratch"), (count, bytes));
+    let reads = [
+        (2, 99, "[a b]"),
+        (99, 2, "[c d]"),
+        (99, 0, "[]"),
+        (99, 99, "[e]"),
+        (99, 99, "[]"),
+    ];
+    for (copy, (count, bytes, reply)) in (1..).zip(reads) {
+        let pop = POP_MORE.eval(("q", copy, copy - 1), (count, bytes, 60_000));
         assert_eq!(redis.run_while_full(&pop), reply);
     }
     assert_eq!(redis.call("KEYS", "*"), "[]");
+}
+
+#[test]
+fn restore_batch_puts_a_batch_back_once_and_in_order_or_cancels_its_pop() {
+    let fixture = Fixture::start();
+    let mut redis = fixture.connect();
+    let pop = |copy| POP_MORE.eval(("q", copy, "scratch"), (3, 99, 60_000));
+    let restore = |copy| RESTORE_BATCH.eval(("q", copy, "scratch"), 30_000);
+    redis.call("LPUSH", ("q", "a", "", "c", "d"));
+
+    assert_eq!(redis.run(&pop("early")), "[a  c]");
+    assert_eq!(redis.call("TTL", "early"), "60");
+    for count in ["3", "0"] {
+        assert_eq!(redis.run_while_full(&restore("early")), count);
+    }
+    assert_eq!(redis.run(&restore("late")), "0");
+    assert_eq!(redis.call("TTL", "late"), "30");
+    assert_eq!(redis.run(&pop("late")), "[]");
+    assert_eq!(redis.list("q"), "[d c  a]");
 }
 
 #[test]

@@ -90,7 +90,12 @@ fn calls_are_resent_after_cleanup_deletes_their_replies() {
         faults: BROKERS
             .map(|broker| (Fault::RefuseClient(broker, seconds(90)), ms(0)))
             .into(),
-        adjust: Some(|scenario| scenario.faults_overlap = true),
+        adjust: Some(|scenario| {
+            scenario.faults_overlap = true;
+            // The outage leaves a backlog with jobs in it. At core's pace, that would delay the
+            // services' own calls.
+            scenario.concurrency = Some(1_000_000);
+        }),
         expected_log: &[LogCode::CleanedUp, LogCode::CallsResent],
         ..Case::default()
     }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use imqueue_redis::keys::{register_leases, scratch_key};
+use imqueue_redis::keys::register_leases;
 use redis::Cmd;
 use tokio::time::sleep;
 
@@ -18,7 +18,7 @@ use super::pacing::{MAX_BATCH_BYTES, SHORTEST_BLOCK_TIME};
 use crate::client::connection::{command, even_if_full};
 use crate::client::resp::Reply;
 use crate::leases::Reservation;
-use crate::scripts::{LEASE_MORE, POP_MORE};
+use crate::scripts::LEASE_MORE;
 use crate::system::unix_millis;
 use crate::tasks::delivery::Taken;
 
@@ -36,6 +36,11 @@ impl Reader {
     ) -> io::Result<Reply> {
         let queue = Rc::clone(&self.deliverer.receiver.queue);
         let more = count - 1;
+        let uses_rpop = more == 1 && self.allows_rpop;
+        let uses_script = more > 0 && !uses_rpop && self.pacing.allows_scripts;
+        if let Some(key) = self.spent_copy.take_if(|_| !uses_script) {
+            self.connection.send_and_ignore(&command("DEL", key));
+        }
         self.ask_for_length();
         self.connection.send(&match block_time {
             Duration::ZERO if self.allows_rpop => command("RPOP", &*queue),
@@ -44,14 +49,11 @@ impl Reader {
                 (&*queue, block_time.max(SHORTEST_BLOCK_TIME).as_secs_f64()),
             ),
         });
-        let uses_rpop = more == 1 && self.allows_rpop;
-        let uses_script = more > 0 && !uses_rpop && self.pacing.allows_scripts;
         if uses_rpop {
             self.connection.send(&command("RPOP", (&*queue, 1)));
         } else if uses_script {
-            let keys = (&*queue, scratch_key(&queue));
-            self.connection
-                .send(&POP_MORE.eval(keys, (more, MAX_BATCH_BYTES)));
+            let script = self.pop_more_command(more);
+            self.connection.send(&script);
         }
 
         self.read_length(block_time).await?;
@@ -63,8 +65,11 @@ impl Reader {
         self.allows_rpop &= !(block_time.is_zero() && first.is_forbidden());
         if uses_rpop || uses_script {
             let rest = self.reply(Duration::ZERO).await?;
-            let packets = rest
-                .items()
+            let items = match uses_script {
+                true => self.claim_batch(&rest),
+                false => rest.items(),
+            };
+            let packets = items
                 .iter()
                 .take(more)
                 .filter_map(|reply| self.packet_in(reply));
@@ -251,7 +256,7 @@ impl Reader {
             let consequence = "each read takes at most two messages, instead of 64";
             self.deliverer.context.warn_forbidden(
                 &self.deliverer.link.broker,
-                "EVAL, LMOVE or DEL",
+                "EVAL, LMOVE, SET or DEL",
                 consequence,
             );
         }

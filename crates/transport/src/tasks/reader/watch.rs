@@ -1,6 +1,6 @@
 //! Watches a pending read for a broken connection, and interrupts it when the queue stops.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::time::Duration;
 
@@ -28,6 +28,9 @@ pub(super) struct ReadWatch {
     /// Whether a pop without a lease is in flight. If its reply never arrives, a message may be
     /// lost.
     pub(super) has_unleased_pop: Cell<bool>,
+    /// The key with a copy of the batch that's in flight. Whoever takes it owns those messages: the
+    /// reader when they arrive, or the task that restores them.
+    pub(super) unanswered_copy: RefCell<Option<String>>,
 }
 
 /// Resolves once the pending read is overdue by `time`. Incoming bytes extend the deadline.
@@ -59,7 +62,7 @@ pub(super) async fn warn_lost_pop(
         }
     }
     let problem = format!(
-        "a pop from {} got no reply ({}). If Redis had handed out messages, they are lost",
+        "a pop from {} got no reply ({}). If Redis had handed out messages, up to two are lost",
         receiver.queue,
         closed_by
             .as_deref()

@@ -1,0 +1,148 @@
+//! Tests what happens to a batch without leases when its reply is lost or late.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::simulation::scenario::Direction;
+
+const BACKLOG: usize = 2000;
+const COPIES: &str = "*:batch-copy";
+
+/// Reads a backlog of numbers until the batches have reached their full size.
+fn reading(queue: &str) -> Fleet {
+    let mut fleet = Fleet::new(1, None);
+    fleet.brokers[0].execute("LPUSH", (queue, Vec::from_iter(0..BACKLOG)));
+    let options = QueueOptions {
+        concurrency: Some(2 * BACKLOG),
+        ..options(false)
+    };
+    fleet.read(queue, options);
+    assert!((200..BACKLOG / 2).contains(&received(&fleet).len()));
+    fleet
+}
+
+fn received(fleet: &Fleet) -> Vec<&str> {
+    let mut packets = fleet.started_packets();
+    packets.extend(fleet.delivered.iter().map(String::as_str));
+    packets
+}
+
+/// Runs until the backlog is gone, checks that nothing arrived twice, and returns the number lost.
+#[track_caller]
+fn finish(fleet: &mut Fleet) -> usize {
+    fleet.run(6000);
+    let packets = received(fleet);
+    assert_eq!(BTreeSet::from_iter(&packets).len(), packets.len());
+    BACKLOG - packets.len()
+}
+
+/// Lets Redis pop one more batch, and drops the reply.
+fn lose_reply(fleet: &mut Fleet, queue: &str) {
+    fleet.brokers[0].server.mute_connections("reader");
+    fleet.run(4 * TICK);
+    let waiting = fleet.brokers[0].list(queue).len();
+    assert_eq!(received(fleet).len() + 64 + waiting, BACKLOG);
+}
+
+#[test]
+fn batch_whose_reply_is_lost_only_loses_its_first_message() {
+    let faults: [fn(&mut Fleet); 6] = [
+        |_| {},
+        |fleet| fleet.brokers[0].server.close_connections("reader"),
+        |fleet| fleet.brokers[0].server.close_connections(""),
+        |fleet| {
+            fleet.brokers[0].set_full(true);
+            fleet.brokers[0].server.close_connections("reader");
+        },
+        // The first attempt to restore it runs, but isn't answered.
+        |fleet| {
+            fleet.brokers[0].server.mute_connections("writer");
+            fleet.brokers[0].server.close_connections("reader");
+            fleet.settle();
+            fleet.brokers[0].server.close_connections("writer");
+        },
+        |fleet| {
+            fleet.brokers[0].reject("EVAL", "BUSY Redis is busy running a script");
+            fleet.brokers[0].server.close_connections("reader");
+            fleet.run(1500);
+            fleet.brokers[0].overrides.take();
+        },
+    ];
+    for queue in [QUEUE, REPLY_QUEUE] {
+        for (index, fault) in faults.into_iter().enumerate() {
+            let mut fleet = reading(queue);
+            lose_reply(&mut fleet, queue);
+            fault(&mut fleet);
+            assert_eq!(finish(&mut fleet), 1, "fault {index} on {queue}");
+        }
+    }
+}
+
+#[test]
+fn reset_at_any_moment_loses_at_most_one_message_and_repeats_none() {
+    for queue in [QUEUE, REPLY_QUEUE] {
+        for ticks in 0..4 {
+            let mut fleet = reading(queue);
+            fleet.run(ticks * TICK);
+            // Redis never sees the next read, so its copy is of a batch that did arrive.
+            fleet.brokers[0].server.ignore_connections("reader");
+            fleet.run(ticks * TICK);
+            fleet.brokers[0].server.close_connections("");
+            assert!(finish(&mut fleet) <= 1);
+        }
+    }
+}
+
+#[test]
+fn late_reply_or_late_script_loses_and_repeats_nothing() {
+    for queue in [QUEUE, REPLY_QUEUE] {
+        for direction in [Direction::FromBroker, Direction::ToBroker] {
+            // The connection is given up after about 2.5 s, and closed a minute later.
+            for time in [1000, 2500, 2600, 2700, 10_000] {
+                let mut fleet = reading(queue);
+                let server = Rc::clone(&fleet.brokers[0].server);
+                server.cut_connections("reader", Some(direction));
+                fleet.run(time);
+                server.cut_connections("reader", None);
+                assert_eq!(finish(&mut fleet), 0, "{direction:?} for {time} ms");
+            }
+        }
+    }
+}
+
+#[test]
+fn batch_is_restored_when_a_dropped_broker_returns() {
+    let mut fleet = reading(QUEUE);
+    lose_reply(&mut fleet, QUEUE);
+    fleet.brokers[0].set_frozen(true);
+    fleet.report(address(0), Membership::Silent);
+    fleet.run(90_000);
+    assert_eq!(fleet.states(), []);
+    fleet.brokers[0].set_frozen(false);
+    fleet.report(address(0), Membership::Up);
+    assert_eq!(finish(&mut fleet), 1);
+}
+
+#[test]
+fn shutdown_waits_for_a_restore() {
+    let mut fleet = reading(QUEUE);
+    lose_reply(&mut fleet, QUEUE);
+    fleet.brokers[0].server.close_connections("");
+    fleet.run(TICK);
+    fleet.shut_down(false);
+    let waiting = fleet.brokers[0].list(QUEUE).len();
+    assert_eq!(fleet.started.len() + waiting, BACKLOG - 1);
+}
+
+#[test]
+fn reader_keeps_one_copy_and_none_once_it_is_idle_or_closed() {
+    for closes in [false, true] {
+        let mut fleet = reading(QUEUE);
+        assert_eq!(fleet.brokers[0].count_keys(COPIES), 1);
+        if closes {
+            fleet.begin(Request::Close(0));
+        }
+        fleet.run(2000);
+        assert_eq!(fleet.brokers[0].count_keys(COPIES), 0);
+    }
+}
