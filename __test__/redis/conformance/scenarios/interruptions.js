@@ -13,6 +13,7 @@ const RESETS = 5;
 /** Each kind of batched read: its queue, its packets, and the manager's options. */
 const BATCHES = {
     calls: ['Work', { from: 'Caller-1:client', method: 'run' }],
+    'large calls': ['Work', { from: 'Caller-1:client', method: 'run', text: 'x'.repeat(2000) }],
     replies: ['Caller-1:client', {}],
     'jobs with concurrency': ['Work', {}, { concurrency: 100 }],
 };
@@ -43,11 +44,9 @@ for (const [kind, [name, fields, manager]] of Object.entries(BATCHES)) {
                     proxy.reset('');
                 }
                 await world.expectEqual('the queue empties', () => backlog(world, name), 0);
-                await world.expectAtMost(
-                    'only a marker is left from each reset',
-                    async () => (await keys(world, '*:batch-copy')).length,
-                    2 * RESETS,
-                );
+                for (const key of await keys(world, '*:batch-copy')) {
+                    world.check('what is left expires', (await broker.call('PTTL', key)) !== -1);
+                }
             },
         };
     }

@@ -89,6 +89,8 @@ fn reset_at_any_moment_loses_at_most_one_message_and_repeats_none() {
             fleet.run(ticks * TICK);
             fleet.brokers[0].server.close_connections("");
             assert!(finish(&mut fleet) <= 1);
+            // Only the restore's marker is left, and not the copy that the read would have deleted.
+            assert!(fleet.brokers[0].count_keys(COPIES) <= 1);
         }
     }
 }

@@ -256,8 +256,8 @@ fn random_command(random: &mut Rng) -> Cmd {
         20 => FORCE_REPLIES.eval((list, "q:never-written"), (packet, other_packet)),
         21 if random.bool() => NEXT_DUE.eval("q:delayed", small),
         21 => MOVE_DUE.eval(("q:delayed", list), small),
-        22 if random.bool() => POP_MORE.eval((list, copy, other_copy), (count, 9, 3_600_000)),
-        22 => RESTORE_BATCH.eval((list, copy, "q:never-written"), 3_600_000),
+        22 if random.bool() => POP_MORE.eval((list, copy, other_copy), (count, 9, 3_600_000, 0)),
+        22 => RESTORE_BATCH.eval((list, copy, "q:never-written"), (3_600_000, 0)),
         30 => FIND_STRANDED.eval((list, "q:never-written"), (packet, other_packet)),
         31 => REMOVE_STRANDED.eval((list, "q:recent-removal"), (packet, other_packet)),
         23 => POSITIONS.eval(

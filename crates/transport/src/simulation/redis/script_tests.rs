@@ -114,7 +114,7 @@ fn pop_more_takes_the_oldest_messages_up_to_either_limit() {
         (99, 99, "[]"),
     ];
     for (copy, (count, bytes, reply)) in (1..).zip(reads) {
-        let pop = POP_MORE.eval(("q", copy, copy - 1), (count, bytes, 60_000));
+        let pop = POP_MORE.eval(("q", copy, copy - 1), (count, bytes, 60_000, 0));
         assert_eq!(redis.run_while_full(&pop), reply);
     }
     assert_eq!(redis.call("KEYS", "*"), "[]");
@@ -122,21 +122,41 @@ fn pop_more_takes_the_oldest_messages_up_to_either_limit() {
 
 #[test]
 fn restore_batch_puts_a_batch_back_once_and_in_order_or_cancels_its_pop() {
+    for parts in [&[][..], &["1", "2", "3"]] {
+        let fixture = Fixture::start();
+        let mut redis = fixture.connect();
+        let pop = |copy| POP_MORE.eval(("q", copy, parts, "scratch"), (3, 99, 60_000, parts.len()));
+        let restore =
+            |copy| RESTORE_BATCH.eval(("q", copy, parts, "scratch"), (30_000, parts.len()));
+        redis.call("LPUSH", ("q", "a", "", "c", "d"));
+
+        assert_eq!(redis.run_while_full(&pop("early")), "[a  c]");
+        for key in ["early"].iter().chain(parts) {
+            assert_eq!(redis.call("TTL", key), "60");
+        }
+        for count in ["3", "0"] {
+            assert_eq!(redis.run_while_full(&restore("early")), count);
+        }
+        assert_eq!(redis.run(&restore("late")), "0");
+        assert_eq!(redis.call("TTL", "late"), "30");
+        assert_eq!(redis.run(&pop("late")), "[]");
+        assert_eq!(redis.list("q"), "[d c  a]");
+    }
+}
+
+#[test]
+fn restore_batch_skips_the_parts_that_a_short_batch_left_unused() {
     let fixture = Fixture::start();
     let mut redis = fixture.connect();
-    let pop = |copy| POP_MORE.eval(("q", copy, "scratch"), (3, 99, 60_000));
-    let restore = |copy| RESTORE_BATCH.eval(("q", copy, "scratch"), 30_000);
-    redis.call("LPUSH", ("q", "a", "", "c", "d"));
+    let copy = ["copy", "1", "2", "3"];
+    redis.call("LPUSH", ("q", "a", "b"));
 
-    assert_eq!(redis.run(&pop("early")), "[a  c]");
-    assert_eq!(redis.call("TTL", "early"), "60");
-    for count in ["3", "0"] {
-        assert_eq!(redis.run_while_full(&restore("early")), count);
-    }
-    assert_eq!(redis.run(&restore("late")), "0");
-    assert_eq!(redis.call("TTL", "late"), "30");
-    assert_eq!(redis.run(&pop("late")), "[]");
-    assert_eq!(redis.list("q"), "[d c  a]");
+    redis.run(&POP_MORE.eval(("q", &copy, "scratch"), (3, 99, 60_000, 3)));
+    assert_eq!(
+        redis.run(&RESTORE_BATCH.eval(("q", &copy, "scratch"), (1, 3))),
+        "2"
+    );
+    assert_eq!(redis.list("q"), "[b a]");
 }
 
 #[test]

@@ -36,30 +36,45 @@ use crate::system::random;
 /// partition, and only a process that's killed during a backlog leaves one behind.
 const COPY_TTL: Duration = Duration::from_secs(300);
 
+/// Once messages are this large, each gets a key of its own. Lua hashes every byte of a new string,
+/// so packing them into one would double the cost of a read.
+const OWN_KEY_BYTES: usize = 2000;
+
+/// The keys that one read works with.
+pub(super) struct CopyKeys {
+    /// The key for its copy, followed by the keys of the copy's parts, if it has any.
+    new: Vec<String>,
+    /// What it deletes.
+    spent: Vec<String>,
+}
+
 impl Reader {
     /// Returns the script that pops up to `count` messages and replaces the last copy with theirs.
     pub(super) fn pop_more_command(&mut self, count: usize) -> Cmd {
         let queue = &*self.deliverer.receiver.queue;
-        let copy = batch_copy_key(queue, random());
-        let spent = self.spent_copy.take().unwrap_or_else(|| scratch_key(queue));
-        let args = (count, MAX_BATCH_BYTES, COPY_TTL.as_millis() as u64);
-        let script = POP_MORE.eval((queue, &copy, spent), args);
-        self.watch.unanswered_copy.replace(Some(copy));
+        let parts = count * usize::from(self.pacing.largest_bytes() >= OWN_KEY_BYTES);
+        let new = Vec::from_iter((0..=parts).map(|_| batch_copy_key(queue, random())));
+        let spent = self.spent_copy.take();
+        let spent = spent.unwrap_or_else(|| vec![scratch_key(queue)]);
+        let args = (count, MAX_BATCH_BYTES, COPY_TTL.as_millis() as u64, parts);
+        let script = POP_MORE.eval((queue, &new, &spent), args);
+        let keys = CopyKeys { new, spent };
+        self.watch.unanswered_copy.replace(Some(keys));
         script
     }
 
     /// Returns the packets in that script's reply, or none if they're already being restored.
     pub(super) fn claim_batch<'a>(&mut self, reply: &'a Reply) -> &'a [Reply] {
-        let copy = self.watch.unanswered_copy.take();
+        let copy = self.watch.unanswered_copy.take().map(|keys| keys.new);
         self.spent_copy = copy.filter(|_| !reply.items().is_empty());
         self.spent_copy.as_ref().map_or(&[], |_| reply.items())
     }
 
     /// Deletes the last copy when there's no next read to do it. If this fails, the copy expires.
     pub(super) fn delete_spent_copy(&mut self) {
-        if let Some(key) = self.spent_copy.take() {
+        if let Some(keys) = self.spent_copy.take() {
             let broker = &self.deliverer.link.broker;
-            drop(broker.execute(&self.deliverer.context, &[command("DEL", key)]));
+            drop(broker.execute(&self.deliverer.context, &[command("DEL", keys)]));
         }
     }
 }
@@ -92,9 +107,11 @@ async fn restore(context: &Context, queue: &str, endpoint: &str, watch: &ReadWat
         {
             // Claim the batch as late as possible. Until then, the old connection may deliver it.
             claimed = claimed.or_else(|| watch.unanswered_copy.take());
-            let Some(copy) = &claimed else { return };
-            let keys = (queue, copy, scratch_key(queue));
-            let script = RESTORE_BATCH.eval(keys, COPY_TTL.as_millis() as u64);
+            let Some(CopyKeys { new, spent }) = &claimed else {
+                return;
+            };
+            let args = (COPY_TTL.as_millis() as u64, new.len() - 1);
+            let script = RESTORE_BATCH.eval((queue, new, spent), args);
             match broker.replied(context, &script).await {
                 Some(Reply::Integer(count)) => {
                     return debug!(broker = %endpoint, queue, messages = count, "batch restored");

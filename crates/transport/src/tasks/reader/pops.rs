@@ -38,8 +38,8 @@ impl Reader {
         let more = count - 1;
         let uses_rpop = more == 1 && self.allows_rpop;
         let uses_script = more > 0 && !uses_rpop && self.pacing.allows_scripts;
-        if let Some(key) = self.spent_copy.take_if(|_| !uses_script) {
-            self.connection.send_and_ignore(&command("DEL", key));
+        if let Some(keys) = self.spent_copy.take_if(|_| !uses_script) {
+            self.connection.send_and_ignore(&command("DEL", keys));
         }
         self.ask_for_length();
         self.connection.send(&match block_time {

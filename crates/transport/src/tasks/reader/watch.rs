@@ -9,6 +9,7 @@ use redis::cmd;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use super::batch_copy::CopyKeys;
 use crate::api::log_code::LogCode;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
@@ -28,9 +29,9 @@ pub(super) struct ReadWatch {
     /// Whether a pop without a lease is in flight. If its reply never arrives, a message may be
     /// lost.
     pub(super) has_unleased_pop: Cell<bool>,
-    /// The key with a copy of the batch that's in flight. Whoever takes it owns those messages: the
-    /// reader when they arrive, or the task that restores them.
-    pub(super) unanswered_copy: RefCell<Option<String>>,
+    /// The copy of the batch that's in flight. Whoever takes it owns those messages: the reader
+    /// when they arrive, or the task that restores them.
+    pub(super) unanswered_copy: RefCell<Option<CopyKeys>>,
 }
 
 /// Resolves once the pending read is overdue by `time`. Incoming bytes extend the deadline.
