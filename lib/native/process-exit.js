@@ -210,15 +210,27 @@ function updateListeners() {
 }
 
 /**
- * Call this after resolving a `send()`. With core, a signal's listener that only awaits sends
- * finishes in the turn that it started in, so it must not see our listener afterward either.
+ * Calls `resolveSends`. With core, a signal's listener that only awaits sends finishes in the turn
+ * that it started in, so the code that resumes must not see our listener either.
+ *
+ * @param {() => void} resolveSends
  */
-function hideFromShutdownHooks() {
-    if (lastSignal && process.listeners(lastSignal).includes(onSignal)) {
-        // A signal can arrive before the next immediate, so only hide from the promise callbacks. A
-        // tick that's queued from a microtask runs after all the others.
-        hideListener(lastSignal, show => Promise.resolve().then(() => process.nextTick(show)));
+function hideFromShutdownHooks(resolveSends) {
+    const signal = lastSignal;
+    /** @type {(() => void) | undefined} */
+    let show;
+
+    if (!signal) {
+        return resolveSends();
     }
+    // Between two adjacent immediates, every tick and promise callback runs, but no signal arrives.
+    setImmediate(() => {
+        if (process.listeners(signal).includes(onSignal)) {
+            hideListener(signal, callback => (show = callback));
+        }
+        resolveSends();
+    });
+    setImmediate(() => show?.());
 }
 
 /**

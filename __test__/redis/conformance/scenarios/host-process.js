@@ -152,6 +152,9 @@ const HOSTS = {
         messages.forEach(one => queue.send('Last', one)); ${KILL} });`,
     'a once() listener re-raises it unless other listeners remain': `process.once('SIGTERM', async () => {
         ${SEND_ALL} if (process.listenerCount('SIGTERM') === 0) ${KILL} });`,
+    'a once() listener does so from a callback': `process.once('SIGTERM', () =>
+        require('node:util').callbackify(async () => { ${SEND_ALL} })(() => {
+            if (process.listenerCount('SIGTERM') === 0) ${KILL} }));`,
     'a listener removes itself and re-raises it unless others remain': `process.on('SIGTERM', function hook() {
         messages.forEach(one => queue.send('Last', one));
         if (process.off('SIGTERM', hook).listenerCount('SIGTERM') === 0) ${KILL} });`,

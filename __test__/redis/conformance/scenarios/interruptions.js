@@ -114,6 +114,36 @@ exports["send() doesn't wait for a frozen Redis, and jobs that start together sh
         { brokers: 1 },
     );
 
+exports["pauses: one frozen broker doesn't hold up a sender of large jobs"] = scenario(
+    async (world, frozen) => {
+        const queue = await world.queue();
+        const text = 'x'.repeat(10_000_000);
+
+        frozen.freeze();
+        for (let count = 0; count < 4; count += 1) {
+            await world.resolves('send()', queue.send('Work', { ...world.message(), text }), 4000);
+        }
+        frozen.resume();
+    },
+    // Heartbeats stop with their broker, so keep it in the fleet.
+    { manager: { aliveTimeoutCorrection: 60_000 } },
+);
+
+exports['pauses: destroy() waits out a pause of 7 s, and loses no job'] = scenario(
+    async (world, broker) => {
+        await world.queue();
+        const sender = await world.queue({ name: 'Sender' });
+        // That's more than a broker's window holds, so some of the jobs aren't written yet.
+        const send = () => sender.send('Work', { ...world.message(), text: 'x'.repeat(5000) });
+
+        await broker.call('CLIENT', 'PAUSE', 7000);
+        times(1000, send);
+        await world.destroy(sender, 20_000);
+        world.checkEqual('nothing fails', world.manager.stats().failures.messages, 0);
+    },
+    { brokers: 1 },
+);
+
 exports['pauses: no call fails while every broker pauses for 7 s'] = {
     async run(world) {
         await world.service();

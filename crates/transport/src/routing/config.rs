@@ -28,8 +28,8 @@ pub struct RoutingConfig {
     /// How long a broker can be silent before it's dropped, if it has also stopped its heartbeats
     /// or announced `down`. With two signs of failure, this can be shorter than `write_timeout`.
     pub ping_timeout: Duration,
-    /// How long a broker may be silent before we try to replace its writer, and before a closing
-    /// sender's unconfirmed messages fail. With `atLeastOnce`, this is how long confirmed jobs wait
+    /// How long a broker may be silent before we try to replace its writer, and how long a closing
+    /// sender's messages wait for a broker. With `atLeastOnce`, this is how long confirmed jobs wait
     /// before they're redelivered. Each of those can lead to a duplicate, so the default outlasts
     /// typical Redis pauses, such as a fork.
     pub write_timeout: Duration,

@@ -47,6 +47,8 @@ pub(crate) struct Message {
     pub(crate) is_rerouted: Cell<bool>,
     /// Whether the sender's `send()` is waiting, usually for the first write.
     pub(crate) is_awaited: Cell<bool>,
+    /// Whether a failure rejects that `send()`. Otherwise, it resolves, as it would with core.
+    pub(crate) may_reject: bool,
     /// Whether the OS has taken all of the message's bytes. Only tracked while it's awaited.
     pub(crate) has_left_process: Cell<bool>,
     /// Whether the message is no longer needed, because it was answered or cleared.

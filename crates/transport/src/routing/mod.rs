@@ -12,7 +12,8 @@
 //!
 //! `router.rs` implements the first row, and `failures.rs` the rest. `balancer.rs` picks brokers
 //! based on their responsiveness (`health.rs`), connection state (`state.rs`) and circuit breaker
-//! (`circuit.rs`). Timings are in `config.rs`, and `at_least_once/` has the outbox and its rules.
+//! (`circuit.rs`). `senders.rs` limits how long `send()` waits. Timings are in `config.rs`, and
+//! `at_least_once/` has the outbox and its rules.
 
 mod at_least_once;
 mod balancer;
@@ -23,6 +24,7 @@ mod failures;
 mod health;
 mod message;
 mod router;
+mod senders;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -79,7 +81,7 @@ pub(crate) enum Action {
     Move(BrokerId, MoveStep, Vec<Rc<Message>>),
     /// This queue has readers, but none on this broker.
     QueueUnread(BrokerId, Rc<str>),
-    /// These messages will be kept until a broker takes them, so their `send()` may resolve.
+    /// These messages have to wait for a broker, but their `send()` may resolve.
     Kept(Vec<Rc<Message>>),
     /// Every broker rejected these replies, so they're waiting for a retry. If the brokers are
     /// full, deleting their requests' leases is the only way to make room.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use imqueue_common::Level;
-use imqueue_redis::keys::is_reply_queue;
 use redis::cmd;
 
 use super::sources::await_return;
@@ -120,11 +119,11 @@ fn on_failed(
         left.key == right.key && left.lacks_room() == right.lacks_room()
     };
     for messages in messages.chunk_by(are_alike) {
-        // An rpc 1.x service would crash if its reply's `send()` rejected. As in core, neither does
-        // a `send()` whose message may still arrive.
-        if is_reply_queue(&messages[0].key) || failure == Failure::OutcomeUnknown {
-            context.accept(messages);
-        }
+        // As in core, a `send()` doesn't reject if its message may still arrive.
+        let resolves = |message: &&Rc<Message>| {
+            failure == Failure::OutcomeUnknown || !(message.may_reject || message.is_tracked.get())
+        };
+        context.accept(&Vec::from_iter(messages.iter().filter(resolves).cloned()));
         let mut cause = cause.clone().unwrap_or_else(|| context.last_failure());
         if messages[0].lacks_room() {
             let line = format!("{OUTBOX_IS_FULL}, so new jobs are being refused: {cause}");

@@ -93,15 +93,15 @@ fn outbox_does_not_hide_that_no_broker_has_ever_worked() {
 }
 
 #[test]
-fn closing_sender_gives_up_on_a_frozen_or_disconnected_broker_after_five_seconds() {
-    for is_disconnected in [false, true] {
+fn closing_sender_gives_a_frozen_broker_thirty_seconds_and_a_disconnected_one_five() {
+    for (is_disconnected, limit) in [(false, 30_000), (true, 5000)] {
         let mut world = World::new(1, OUTBOX);
         world.brokers[0].is_frozen = true;
         world.send();
         if is_disconnected {
             world.disconnect(0, 0, 0);
         }
-        for (time, is_closed) in [(0, false), (4900, false), (300, true)] {
+        for (time, is_closed) in [(0, false), (limit - 100, false), (300, true)] {
             world.run(time);
             assert_eq!(
                 world.route(|router, now| router.close_sender(0, 0, now)),

@@ -70,6 +70,19 @@ fn send_of_a_job_resolves_once_it_is_written_without_waiting_for_redis() {
 }
 
 #[test]
+fn send_of_a_job_that_no_outage_had_blocked_never_rejects() {
+    for outbox in [None, OUTBOX] {
+        let mut fleet = Fleet::new(1, outbox);
+        fleet.brokers[0].set_frozen(true);
+        fleet.send(job(REPLY_QUEUE, &"x".repeat(2_000_000)));
+        let seq = fleet.send(job(QUEUE, "a"));
+        fleet.shut_down(false);
+        assert!(fleet.accepted.contains(&seq));
+        assert_eq!(fleet.failed, []);
+    }
+}
+
+#[test]
 fn job_that_an_outage_catches_unwritten_is_kept_and_its_send_resolves_after_send_timeout() {
     for (outbox, filler) in [
         (None, 0),
