@@ -13,6 +13,7 @@ const BENCHMARKS = {
     calls: 'calls per second, CPU time and latency, compared with core, NATS and JetStream',
     jobs: 'at-least-once jobs per second, compared with core, BullMQ and JetStream',
     defaults: 'jobs per second with no options, compared with core and with concurrency',
+    events: 'events per second from a publisher to a subscriber, compared with core and NATS',
     latency: 'how long calls wait for a handler in a pool of processes',
     failover: 'lost and late calls during a broker failure',
     throughput: 'messages per second as the fleet grows',

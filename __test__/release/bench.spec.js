@@ -61,6 +61,14 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
         expect(stdout.match(/^\| [^|]+( \| [1-9][\d,]*( †)?){3} \|$/gm)).toHaveLength(4);
     });
 
+    it('measures events for every system', async () => {
+        const { stderr, stdout } = await bench('events --ms 100 --rounds 1');
+
+        // The exit code depends on the machine's speed.
+        expect(stderr).toBe('');
+        expect(stdout.match(/^\| [^|]+( \| [1-9][\d,]*( †)?){3} \|$/gm)).toHaveLength(8);
+    });
+
     it('rejects an unoptimized addon', async () => {
         const NAPI_RS_NATIVE_LIBRARY_PATH = require.resolve('../support/fixtures/debug-addon.js');
 

@@ -19,16 +19,21 @@ const TIME_RATIO = 3;
 const MAX_ESTIMATE_GROWTH = 1.1;
 
 /** Shared by all transports on this thread, so that they don't count each other as other work. */
-let totalCallbackMs = 0;
+const totalCallbackMs = { events: 0, notifications: 0 };
 
 /**
- * Decides how many batches of replies, events and completions to handle per event loop turn.
+ * Decides how many batches of events, or of notifications such as replies and completions, to handle per event loop turn.
  *
  * One batch per turn keeps a burst from stalling timers and sockets. But if other work makes each
  * turn long, that rate is so low that the process would never catch up. So while there's a backlog,
  * the quota grows with the time spent elsewhere in the event loop.
+ *
+ * To events, notifications are other work: loops that await `publish()` or a call can take any
+ * amount of time, and events that fall behind are lost. The reverse isn't true, or each quota would
+ * keep raising the other.
  */
 class TurnQuota {
+    #kind;
     /** How long a turn would take without our callbacks. */
     #otherWorkMs = 0;
     /** The number of consecutive turns that handled a single batch or cleared the backlog. */
@@ -41,14 +46,26 @@ class TurnQuota {
      */
     #behind;
 
+    /** @param {keyof typeof totalCallbackMs} kind - what the batches hold */
+    constructor(kind) {
+        this.#kind = kind;
+    }
+
+    /** The time that this thread has spent on callbacks that don't count as other work. */
+    get #totalMs() {
+        const { events, notifications } = totalCallbackMs;
+
+        return this.#kind === 'events' ? events : events + notifications;
+    }
+
     /**
      * Runs one turn.
      *
      * @param {() => boolean} handleBatch - returns whether more batches are waiting
-     * @param {() => void} scheduleRest - schedules the immediates that finish these batches
+     * @param {() => void} [scheduleRest] - schedules the immediates that finish these batches
      * @returns {boolean} whether more batches are waiting
      */
-    run(handleBatch, scheduleRest) {
+    run(handleBatch, scheduleRest = () => {}) {
         const startedAt = now();
         const limit = this.#limit(startedAt);
         let batches = 0;
@@ -73,7 +90,7 @@ class TurnQuota {
             return 1;
         }
         const { batches, callbackMs, startedAt, totalBefore } = this.#behind;
-        const unexplainedMs = time - startedAt - (totalCallbackMs - totalBefore);
+        const unexplainedMs = time - startedAt - (this.#totalMs - totalBefore);
         const ceiling = this.#smallTurns > 1 ? Infinity : MAX_ESTIMATE_GROWTH * this.#otherWorkMs;
 
         this.#otherWorkMs = Math.min(unexplainedMs, ceiling);
@@ -91,13 +108,13 @@ class TurnQuota {
      * @type {(batches: number, startedAt: number, scheduleRest: () => void) => void}
      */
     #measure(batches, startedAt, scheduleRest) {
-        const turn = { batches, callbackMs: 0, startedAt, totalBefore: totalCallbackMs };
+        const turn = { batches, callbackMs: 0, startedAt, totalBefore: this.#totalMs };
         let since = startedAt;
         const stop = () => {
             const elapsed = now() - since;
 
             turn.callbackMs += elapsed;
-            totalCallbackMs += elapsed;
+            totalCallbackMs[this.#kind] += elapsed;
         };
 
         this.#behind = turn;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc as sync_mpsc};
 use std::time::Duration;
 
+use bytes::Bytes;
 use imqueue_common::Waker;
 
 use crate::api::mailbox::{Input, Mailbox};
@@ -109,6 +110,12 @@ impl Transport {
     /// called again for the remaining ones.
     pub fn take_notifications(&self) -> (Vec<Notification>, bool) {
         self.0.take_notifications()
+    }
+
+    /// Returns up to `limit` events, each with its subscriber's ID. Call this after
+    /// [`Notification::EventsWaiting`], until it returns fewer.
+    pub fn take_events(&self, limit: usize) -> Vec<(u32, Bytes)> {
+        self.0.take_events(limit)
     }
 
     /// Returns the counters, blocking until the transport thread responds.

@@ -19,6 +19,7 @@
 //! | `receiver.rs`, `broker/` | Per-receiver and per-broker state, and the commands sent for the router |
 //! | `admission.rs`, `start_timeout.rs` | How many messages may start, and how long they wait for a blocked event loop |
 //! | `leases/` | Owns each message once it's read: leases, `concurrency`, timeouts and duplicates. Does no I/O |
+//! | `events/` | Numbers events, drops their extra copies and keeps them in order. Does no I/O |
 //! | `client/` | A minimal Redis client: connections, credentials, replies and DNS |
 //! | `api/` | Commands, notifications, log codes and the mailbox between the two threads |
 //! | `routing/` | Picks a broker for each message, and decides when to redeliver it. Does no I/O |
@@ -70,6 +71,7 @@ mod api;
 mod broker;
 mod client;
 mod context;
+mod events;
 mod handle;
 mod leases;
 mod packet;

@@ -25,6 +25,8 @@ pub(crate) struct Receiver {
     /// The latest [`Link::empty_at`] across all brokers.
     pub(crate) empty_at: Cell<Option<Instant>>,
     pub(crate) start_timeout: RefCell<StartTimeout>,
+    /// Set once the user's request to open the receiver has been answered.
+    pub(crate) has_opened: Cell<bool>,
     /// Set once the receiver has tried every broker, after which it may write its presence key.
     pub(crate) has_presence: Cell<bool>,
 }

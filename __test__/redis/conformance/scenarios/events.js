@@ -2,7 +2,9 @@
 
 // Event ordering and delivery, and bursts that mustn't monopolize the event loop.
 
-const { times } = require('../../../../harness/helpers.js');
+const { Redis } = require('ioredis');
+
+const { sum, times } = require('../../../../harness/helpers.js');
 const { block, sleep } = require('../../../../harness/wait.js');
 const { scenario } = require('./helpers.js');
 
@@ -88,17 +90,26 @@ exports['events: a subscriber reports a broker that dies, but not one that leave
 exports["events: an unconfirmed event isn't published again on another broker"] = scenario(
     async (world, ...brokers) => {
         const queue = await subscribeInOrder(world);
-        const published = broker => world.count(broker, 'publish');
+        const originals = new Map(brokers.map(broker => [broker, 0]));
 
+        // Like a stock subscriber, these only see an event's first copy.
+        for (const broker of brokers) {
+            const client = new Redis(broker.port, broker.host);
+
+            world.defer(() => client.disconnect());
+            client.on('message', () => originals.set(broker, originals.get(broker) + 1));
+            await client.subscribe('imq:News');
+        }
         await world.publish(queue);
-        await world.expectEqual('the first event arrives', () => world.lost, 0);
-        const [used, spare] = (await published(brokers[0])) ? brokers : brokers.toReversed();
+        await world.expectEqual('the first event arrives', () => sum([...originals.values()]), 1);
+        const [used, spare] = originals.get(brokers[0]) ? brokers : brokers.toReversed();
 
         // Redis holds the command without replying, while the broker's heartbeats continue.
         await used.call('CLIENT', 'PAUSE', 60_000, 'WRITE');
-        await world.publish(queue);
-        await world.expectMatch('the failure is logged', () => world.warnings, /publishFailed/);
-        world.checkEqual('the other broker gets no copy', await published(spare), 0);
+        await world.resolves('publish()', world.publish(queue), 2000);
+        await world.expectEqual('the spare copy arrives', () => world.lost, 0);
+        await world.expectMatch('the first is logged', () => world.warnings, /brokerSkipped/);
+        world.checkEqual('stock subscribers get no second copy', originals.get(spare), 0);
         await used.call('CLIENT', 'UNPAUSE');
     },
 );

@@ -39,6 +39,7 @@ exports.SCENARIOS = {
     ...require('./bad-keys.js'),
     ...require('./one-queue.js'),
     ...require('./events.js'),
+    ...require('./event-copies.js'),
     ...require('./busy-process.js'),
     ...require('./fleet-cost.js'),
     ...require('./flow-control.js'),

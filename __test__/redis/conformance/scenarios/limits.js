@@ -217,12 +217,17 @@ for (const [otherName, breakBroker] of Object.entries({
             () => manager.stats().brokers[broker.address].state,
             'hung',
         );
-        // Two events use up the broker's 2 MB allowance and time out, while the third waits.
         const published = publish(3);
 
-        await world.expectEqual('2 events time out', failures, 2);
+        if (otherName === 'is dead') {
+            // Two events use up the broker's 2 MB allowance and time out, while the third waits.
+            await world.expectEqual('2 events time out', failures, 2);
+        } else {
+            // Two spare copies use it up, so all three wait once they've been rejected.
+            await world.expectMatch('3 are rejected', () => other.call('INFO'), /NOPERM:count=3/);
+        }
         published.push(...publish(25));
-        await world.expectEqual('15 more events wait, and 10 fail', failures, 12);
+        await world.expectEqual('16 events wait, and the rest fail', failures, 12);
         world.checkMatch(
             'the limit is logged, even right after the timeouts',
             world.warnings,

@@ -286,7 +286,15 @@ exports[
 
         await queue.subscribe('News', () => (count += 1));
         await fanOut.publish(event, 'News');
-        await world.expectEqual('publishFanOut uses both brokers', () => count, 2);
+        await world.expectEqual(
+            'publishFanOut uses both brokers, and the event arrives once',
+            async () => [
+                await world.count(broker, 'publish'),
+                await world.count(other, 'publish'),
+                count,
+            ],
+            [1, 1, 1],
+        );
         for (const [rejecting, working] of [
             [broker, other],
             [other, broker],

@@ -24,6 +24,7 @@ const REQUESTS = {
 /** Stands in for `Transport` in binding.d.ts. Requests succeed unless a test calls `stall()`. */
 class FakeTransport {
     #notifications = [];
+    #events = [];
     #lastId = 0;
     #stalled = new Set();
     #unstarted = new Map();
@@ -100,6 +101,10 @@ class FakeTransport {
         return this.#notifications.length > 0;
     }
 
+    takeEvents(limit) {
+        return this.#events.splice(0, limit).flat();
+    }
+
     #post(name, args) {
         this.#notifications.push([name, args]);
         queueMicrotask(this.environment.wake);
@@ -151,8 +156,9 @@ class FakeTransport {
         return this.emit('onReplies', this.requests.read.at(-1).receiver, ENDPOINT, packets);
     }
 
-    deliverEvent(payload) {
-        return this.emit('onPublished', this.requests.subscribe.at(-1).receiver, payload);
+    deliverEvent(payload, { receiver } = this.requests.subscribe.at(-1)) {
+        this.#events.push([receiver, payload]);
+        return this.emit('onEventsWaiting');
     }
 }
 

@@ -9,7 +9,7 @@ const { TurnQuota } = require('../../../../lib/transport/turn-quota.js');
  */
 async function batchesPerTurn(
     { batchMs = 0, deferredMs = 0, otherWorkMs = 0 },
-    quota = new TurnQuota(),
+    quota = new TurnQuota('notifications'),
 ) {
     const counts = [];
 
@@ -53,7 +53,7 @@ it('limits its quota even if handlers seem to be free', async () => {
 });
 
 it('cuts a turn short if handlers suddenly slow down', async () => {
-    const quota = new TurnQuota();
+    const quota = new TurnQuota('notifications');
 
     await batchesPerTurn({ otherWorkMs: 100 }, quota);
     const [next] = await batchesPerTurn({ batchMs: 100 }, quota);
@@ -62,7 +62,7 @@ it('cuts a turn short if handlers suddenly slow down', async () => {
 });
 
 it("doesn't raise its quota for a sudden delay, which its own handlers may have caused", async () => {
-    const quota = new TurnQuota();
+    const quota = new TurnQuota('notifications');
 
     await batchesPerTurn({ otherWorkMs: 10 }, quota);
     const counts = await batchesPerTurn({ otherWorkMs: 1000 }, quota);
@@ -73,6 +73,6 @@ it("doesn't raise its quota for a sudden delay, which its own handlers may have 
 it('finishes the batch and reports no backlog when nothing is waiting', () => {
     const scheduleRest = jest.fn();
 
-    expect(new TurnQuota().run(() => false, scheduleRest)).toBe(false);
+    expect(new TurnQuota('notifications').run(() => false, scheduleRest)).toBe(false);
     expect(scheduleRest).toHaveBeenCalledTimes(1);
 });

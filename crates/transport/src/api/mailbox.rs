@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc as sync_mpsc};
 use std::time::Duration;
 use std::{fmt, mem, vec};
 
+use bytes::Bytes;
 use imqueue_common::Waker;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -165,8 +166,20 @@ impl Mailbox {
         let confirmed = mem::take(&mut to_event_loop.confirmed);
         let mut notifications =
             Vec::from_iter((!confirmed.is_empty()).then_some(Notification::Confirmed(confirmed)));
-        to_event_loop.notifications.take_batch(&mut notifications);
-        (notifications, !to_event_loop.notifications.is_empty())
+        let has_more = to_event_loop.notifications.take_batch(&mut notifications);
+        (notifications, has_more)
+    }
+
+    /// Queues events, each with its receiver.
+    pub(crate) fn emit_events(&self, events: impl Iterator<Item = (u32, Bytes)>) {
+        let mut to_event_loop = lock(&self.to_event_loop);
+        events.for_each(|(id, event)| to_event_loop.notifications.push_event(id, event));
+        drop(to_event_loop);
+        (self.waker)();
+    }
+
+    pub(crate) fn take_events(&self, limit: usize) -> Vec<(u32, Bytes)> {
+        lock(&self.to_event_loop).notifications.take_events(limit)
     }
 
     /// Whether replies or published events are waiting for this receiver.
@@ -196,8 +209,8 @@ impl Mailbox {
     }
 
     /// The total size of the published events that the user hasn't taken yet.
-    pub(crate) fn published_bytes(&self) -> usize {
-        lock(&self.to_event_loop).notifications.published_bytes
+    pub(crate) fn event_bytes(&self) -> usize {
+        lock(&self.to_event_loop).notifications.event_bytes
     }
 
     /// The total size of the rpc replies that the user hasn't taken yet.

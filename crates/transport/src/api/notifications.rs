@@ -1,89 +1,86 @@
 //! Notifications waiting for the user's event loop.
 //!
-//! Replies and published events (*deliveries*) can arrive by the thousands, and each one runs user
-//! code. The event loop therefore takes them in small batches, round-robin across receivers, so
-//! that a burst doesn't hold up calls, jobs or other receivers. `lib/transport/turn-quota.js` limits
-//! the number of batches per turn.
+//! Replies and events can arrive by the thousands, and each one runs user code. The event loop
+//! therefore takes them in small batches, round-robin across receivers, so that a burst doesn't hold
+//! up calls, jobs or other receivers. It takes events separately, because Redis drops a subscriber
+//! that falls behind. `lib/transport/turn-quota.js` limits the number of batches per turn.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
+use std::iter;
 
+use bytes::Bytes;
+
+use super::round_robin::RoundRobin;
 use crate::Notification;
 
-/// Roughly how many callbacks a batch holds for deliveries, and again for other notifications. It
+/// Roughly how many callbacks a batch holds for replies, and again for other notifications. It
 /// matches the size of a full write, so the calls triggered by one batch fill the next write.
 const CALLBACKS_PER_BATCH: usize = 64;
 
-struct Delivery {
+struct Replies {
     notification: Notification,
-    /// How many other notifications came first. A delivery must never overtake them, because rpc
-    /// only expects a reply once [`Notification::Accepted`] has resolved its `send()`.
+    /// How many other notifications came first. A reply must never overtake them, because rpc only
+    /// expects it once [`Notification::Accepted`] has resolved its `send()`.
     others_before: usize,
 }
 
 #[derive(Default)]
 pub(crate) struct NotificationQueue {
-    /// Keyed by receiver. Empty queues are removed.
-    deliveries: HashMap<u32, VecDeque<Delivery>>,
-    /// The keys of `deliveries`, in round-robin order.
-    rotation: VecDeque<u32>,
+    events: RoundRobin<Bytes>,
+    replies: RoundRobin<Replies>,
     others: VecDeque<Notification>,
     /// The total number of notifications ever added to `others`.
     others_added: usize,
-    pub(crate) published_bytes: usize,
+    pub(crate) event_bytes: usize,
     pub(crate) reply_bytes: usize,
 }
 
 impl NotificationQueue {
     pub(crate) fn push(&mut self, notification: Notification) {
-        let (Notification::Published(receiver, _) | Notification::Replies { receiver, .. }) =
-            notification
-        else {
+        let Notification::Replies { receiver, .. } = notification else {
             self.others_added += 1;
             return self.others.push_back(notification);
         };
-        self.published_bytes += published_bytes(&notification);
         self.reply_bytes += reply_bytes(&notification);
-        let queue = self.deliveries.entry(receiver).or_default();
-        if queue.is_empty() {
-            self.rotation.push_back(receiver);
-        }
-        queue.push_back(Delivery {
+        let replies = Replies {
             notification,
             others_before: self.others_added,
-        });
+        };
+        self.replies.push(receiver, replies);
     }
 
-    /// Appends one batch to `notifications`.
-    pub(crate) fn take_batch(&mut self, notifications: &mut Vec<Notification>) {
+    pub(crate) fn push_event(&mut self, receiver: u32, event: Bytes) {
+        self.event_bytes += charged_bytes(&event);
+        self.events.push(receiver, event);
+    }
+
+    /// Appends one batch to `notifications`, and returns whether there are more.
+    pub(crate) fn take_batch(&mut self, notifications: &mut Vec<Notification>) -> bool {
+        notifications.extend((!self.events.is_empty()).then_some(Notification::EventsWaiting));
         fill_batch(notifications, || self.others.pop_front());
-        fill_batch(notifications, || self.next_delivery());
+        fill_batch(notifications, || self.next_replies());
         if self.others.is_empty() {
             self.others.shrink_to(CALLBACKS_PER_BATCH);
         }
+        !self.others.is_empty() || !self.replies.is_empty()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.others.is_empty() && self.rotation.is_empty()
+    pub(crate) fn take_events(&mut self, limit: usize) -> Vec<(u32, Bytes)> {
+        let events = Vec::from_iter(iter::from_fn(|| self.events.pop_if(|_| true)).take(limit));
+        for (_, event) in &events {
+            self.event_bytes -= charged_bytes(event);
+        }
+        events
     }
 
     pub(crate) fn has_deliveries(&self, receiver: u32) -> bool {
-        self.deliveries.contains_key(&receiver)
+        self.events.contains(receiver) || self.replies.contains(receiver)
     }
 
-    fn next_delivery(&mut self) -> Option<Notification> {
-        let receiver = *self.rotation.front()?;
-        let queue = self.deliveries.get_mut(&receiver)?;
-        if queue.front()?.others_before > self.others_added - self.others.len() {
-            return None;
-        }
-        let notification = queue.pop_front()?.notification;
-        self.rotation.pop_front();
-        if queue.is_empty() {
-            self.deliveries.remove(&receiver);
-        } else {
-            self.rotation.push_back(receiver);
-        }
-        self.published_bytes -= published_bytes(&notification);
+    fn next_replies(&mut self) -> Option<Notification> {
+        let others_taken = self.others_added - self.others.len();
+        let is_ready = |replies: &Replies| replies.others_before <= others_taken;
+        let (_, Replies { notification, .. }) = self.replies.pop_if(is_ready)?;
         self.reply_bytes -= reply_bytes(&notification);
         Some(notification)
     }
@@ -106,27 +103,19 @@ fn fill_batch(
     }
 }
 
-fn published_bytes(notification: &Notification) -> usize {
-    match notification {
-        Notification::Published(_, payload) => size_of::<Notification>() + payload.len(),
-        _ => 0,
-    }
+fn charged_bytes(payload: &Bytes) -> usize {
+    size_of::<Notification>() + payload.len()
 }
 
 fn reply_bytes(notification: &Notification) -> usize {
     match notification {
-        Notification::Replies { packets, .. } => packets
-            .iter()
-            .map(|packet| size_of::<Notification>() + packet.len())
-            .sum(),
+        Notification::Replies { packets, .. } => packets.iter().map(charged_bytes).sum(),
         _ => 0,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     fn replies(count: usize) -> Notification {
@@ -143,12 +132,13 @@ mod tests {
             .into_iter()
             .for_each(|notification| queue.push(notification));
         let mut batches = Vec::new();
-        while !queue.is_empty() {
+        let mut has_more = true;
+        while has_more {
             let mut batch = Vec::new();
-            queue.take_batch(&mut batch);
+            has_more = queue.take_batch(&mut batch);
             batches.push(batch);
         }
-        assert_eq!((queue.published_bytes, queue.reply_bytes), (0, 0));
+        assert_eq!(queue.reply_bytes, 0);
         batches
     }
 
@@ -161,18 +151,26 @@ mod tests {
     }
 
     #[test]
-    fn event_burst_does_not_delay_other_notifications() {
-        let burst = (0..1000).map(|_| Notification::Published(1, Bytes::new()));
-        let batches = batches(burst.chain([replies(1), Notification::TimedOut(7)]));
+    fn event_burst_delays_neither_notifications_nor_other_subscribers() {
+        let mut queue = NotificationQueue::default();
+        (0..1000).for_each(|_| queue.push_event(1, Bytes::new()));
+        queue.push_event(3, Bytes::new());
+        queue.push(replies(1));
+        queue.push(Notification::TimedOut(7));
+        let mut batch = Vec::new();
 
+        assert!(!queue.take_batch(&mut batch));
         assert!(matches!(
-            batches[0][..3],
+            batch[..],
             [
+                Notification::EventsWaiting,
                 Notification::TimedOut(7),
-                Notification::Published(..),
                 Notification::Replies { .. }
             ]
         ));
+        assert!(matches!(queue.take_events(2)[..], [(1, _), (3, _)]));
+        assert_eq!(queue.take_events(usize::MAX).len(), 999);
+        assert_eq!(queue.event_bytes, 0);
     }
 
     #[test]

@@ -33,7 +33,7 @@ impl Broker {
     fn push(&self, messages: &[Rc<Message>]) {
         let mut push = vec![b"LPUSH", messages[0].key.as_bytes()];
         push.extend(messages.iter().map(|message| &message.packet[..]));
-        self.request_with(1, Purpose::Write, |connection| connection.send_args(&push));
+        self.request_args(&push, Purpose::Write);
     }
 
     /// Runs one step of moving stranded messages. Any delayed ones among them are already due.

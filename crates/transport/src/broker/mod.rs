@@ -161,6 +161,11 @@ impl Broker {
         self.request_with(commands.len(), purpose, send);
     }
 
+    /// Like [`request`](Self::request), for one command that's given as its arguments.
+    pub(crate) fn request_args(&self, args: &[&[u8]], purpose: Purpose) {
+        self.request_with(1, purpose, |connection| connection.send_args(args));
+    }
+
     /// Like [`request`](Self::request), but `send` writes the commands, and `commands` is their
     /// count.
     fn request_with(&self, commands: usize, purpose: Purpose, send: impl FnOnce(&mut Connection)) {

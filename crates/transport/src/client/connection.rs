@@ -211,7 +211,7 @@ impl Connection {
         reply: Reply,
         task_context: &task::Context<'_>,
     ) -> io::Result<Option<Reply>> {
-        if self.is_subscriber && reply.items().first().and_then(Reply::as_str) == Some("message") {
+        if self.is_subscriber && is_push(&reply) {
             return Ok(Some(reply));
         }
         if let Some(auth) = &mut self.pending_auth
@@ -390,6 +390,15 @@ impl Connection {
         }
         self.output = BytesMut::new();
         Poll::Ready(Ok(()))
+    }
+}
+
+/// Whether a subscription's reply comes on top of the one per command. That's an event, or the
+/// confirmation of a SUBSCRIBE's second channel.
+fn is_push(reply: &Reply) -> bool {
+    match reply.items() {
+        [kind, _, Reply::Integer(2..)] => kind.as_str() == Some("subscribe"),
+        items => items.first().and_then(Reply::as_str) == Some("message"),
     }
 }
 

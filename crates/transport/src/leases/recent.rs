@@ -29,11 +29,26 @@ impl<Key: Eq + Hash, Value> RecentMap<Key, Value> {
     }
 
     pub(crate) fn insert(&mut self, key: Key, value: Value) {
+        self.make_room();
+        self.newer.insert(key, value);
+    }
+
+    /// Returns a key's value, which then counts as recent.
+    pub(crate) fn get_or_insert_with(
+        &mut self,
+        key: Key,
+        create: impl FnOnce() -> Value,
+    ) -> &mut Value {
+        self.make_room();
+        let value = |key: &Key| self.older.remove(key).unwrap_or_else(create);
+        self.newer.entry(key).or_insert_with_key(value)
+    }
+
+    fn make_room(&mut self) {
         if self.newer.len() >= CAPACITY {
             mem::swap(&mut self.newer, &mut self.older);
             self.newer.clear();
         }
-        self.newer.insert(key, value);
     }
 
     pub(crate) fn remove(&mut self, key: &Key) {

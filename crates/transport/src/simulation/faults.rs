@@ -322,7 +322,7 @@ fn disturbance(scenario: &Scenario, fault: Fault) -> Disturbance {
         may_lose_jobs: matches!(fault, Fault::LoseHost(..) | Fault::FailedDrain(..))
             || is_double_fault,
         loses_data: fault.loses_data(),
-        may_lose_events: is_outage || scenario.faults_overlap,
+        may_lose_events: (is_outage && fault.broker().is_none()) || scenario.faults_overlap,
         ..delays
     }
 }

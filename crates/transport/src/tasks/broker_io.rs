@@ -161,19 +161,33 @@ impl Broker {
         context: &Context,
         commands: &[Cmd],
     ) -> impl Future<Output = Result<Vec<Reply>, ExecuteError>> + use<> {
+        let bytes = commands.iter().flat_map(args).map(<[u8]>::len).sum();
+        receive(self.begin(context, bytes, |purpose| self.request(commands, purpose)))
+    }
+
+    /// Like [`execute`](Self::execute) for one command, but avoids the copy that a [`Cmd`] makes.
+    pub(crate) fn execute_args(
+        &self,
+        context: &Context,
+        args: &[&[u8]],
+    ) -> impl Future<Output = Result<Vec<Reply>, ExecuteError>> + use<> {
+        let bytes = args.iter().map(|arg| arg.len()).sum();
+        receive(self.begin(context, bytes, |purpose| self.request_args(args, purpose)))
+    }
+
+    /// Makes a request on the writer, if there is one.
+    fn begin(
+        &self,
+        context: &Context,
+        bytes: usize,
+        request: impl FnOnce(Purpose),
+    ) -> Option<oneshot::Receiver<Vec<Reply>>> {
         let has_writer = self.writer.borrow().is_some();
-        let replies = has_writer.then(oneshot::channel).map(|(sender, replies)| {
-            let bytes = commands.iter().flat_map(args).map(<[u8]>::len);
-            context.route(|router, now| router.begin(self.id, bytes.sum(), now));
-            self.request(commands, Purpose::Task(sender));
+        has_writer.then(oneshot::channel).map(|(sender, replies)| {
+            context.route(|router, now| router.begin(self.id, bytes, now));
+            request(Purpose::Task(sender));
             replies
-        });
-        async {
-            replies
-                .ok_or(ExecuteError::NotSent)?
-                .await
-                .or(Err(ExecuteError::Unknown))
-        }
+        })
     }
 
     pub(crate) async fn execute_one(
@@ -255,6 +269,13 @@ impl Broker {
             }
         }
     }
+}
+
+async fn receive(
+    replies: Option<oneshot::Receiver<Vec<Reply>>>,
+) -> Result<Vec<Reply>, ExecuteError> {
+    let replies = replies.ok_or(ExecuteError::NotSent)?;
+    replies.await.or(Err(ExecuteError::Unknown))
 }
 
 /// Checks that a new connection reached a primary that serves our keys. If it didn't, returns the

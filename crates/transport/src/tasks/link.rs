@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::{pubsub, reader};
+use super::{reader, subscription};
 use crate::ReceiverKind;
 use crate::api::log_code::LogCode;
 use crate::broker::Broker;
@@ -44,7 +44,8 @@ impl Receiver {
             // Publishers avoid a broker that has left, but one we merely lost may still get events.
             if has_subscribed && !receiver.closed.is_cancelled() && !link.broker.has_left.get() {
                 let problem = format!(
-                    "the subscription to {} lost this broker and may have missed events",
+                    "the subscription to {} lost this broker, and may have missed events that \
+                     had no copy on another",
                     receiver.queue
                 );
                 context.log_about(
@@ -90,17 +91,25 @@ impl Receiver {
     ) -> Option<()> {
         let broker = &link.broker;
         let mut backoff = Backoff::new();
-        let (role, first) = match &self.kind {
-            ReceiverKind::Reader(_) => ("reader", command("CLIENT", "ID")),
-            ReceiverKind::Subscriber(name) => ("subscription", cmd("SUBSCRIBE").arg(name).clone()),
+        let role = match &self.kind {
+            ReceiverKind::Reader(_) => "reader",
+            ReceiverKind::Subscriber(_) => "subscription",
+        };
+        let open = async || match &self.kind {
+            ReceiverKind::Reader(_) => {
+                let first = command("CLIENT", "ID");
+                broker.connect(context, &self.queue, role, &first).await
+            }
+            ReceiverKind::Subscriber(channel) => {
+                subscription::open(context, broker, &self.queue, role, channel).await
+            }
         };
         self.run_until_closed(link, broker.connected(context))
             .await?;
         loop {
-            let opened = broker.connect(context, &self.queue, role, &first);
-            let mut opened = self.run_until_closed(link, opened).await?;
+            let mut opened = self.run_until_closed(link, open()).await?;
             if let Ok((connection, _)) = &mut opened {
-                // Leave room for the marker that's added when a maximum-size request is resent.
+                // Leave room for an event's ID, or for the marker on a request that was resent.
                 connection.set_max_string_bytes(
                     context.settings.max_message_bytes + usize::from(crate::packet::MAX_MARKER),
                 );
@@ -123,7 +132,7 @@ impl Receiver {
                     if reply.error().is_none() && mem::replace(has_subscribed, true) {
                         let problem = format!(
                             "the subscription to {} was interrupted and has been restored. \
-                             Events published in the meantime were lost",
+                             It missed any events that had no copy on another broker",
                             self.queue
                         );
                         context.log_about(
@@ -133,7 +142,7 @@ impl Receiver {
                             problem,
                         );
                     }
-                    pubsub::listen(context, self, link, connection, &reply)
+                    subscription::listen(context, self, link, connection, &reply)
                         .await
                         .to_owned()
                 }

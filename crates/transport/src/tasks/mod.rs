@@ -7,7 +7,8 @@
 //! | `link.rs` | Maintains a receiver's connection to one broker |
 //! | `reader/` | Pops batches of messages from a queue |
 //! | `delivery.rs` | Hands those batches to the event loop, or requeues them |
-//! | `pubsub.rs` | Publishes events and listens for them |
+//! | `publish.rs` | Publishes events |
+//! | `subscription.rs` | Listens for events |
 //! | `lease_manager.rs` | Runs the lease table's steps in Redis |
 //! | `timer.rs` | Moves delayed messages when they're due |
 //! | `sweep.rs` | Cleans up after other processes |
@@ -23,9 +24,10 @@ pub(crate) mod lease_manager;
 mod link;
 pub(crate) mod listed;
 pub(crate) mod presence;
-pub(crate) mod pubsub;
+pub(crate) mod publish;
 mod reader;
 pub(crate) mod readiness;
+pub(crate) mod subscription;
 mod sweep;
 pub(crate) mod timer;
 mod writer;

@@ -16,7 +16,7 @@ use crate::Settings;
 use crate::api::mailbox::{Input, Mailbox};
 use crate::context::Context;
 use crate::leases::LeaseTable;
-use crate::tasks::presence;
+use crate::tasks::{presence, subscription};
 
 /// How often to tell the router where replies are being read. A process can have thousands of reply
 /// queues, so doing it on every tick would be too expensive.
@@ -90,6 +90,10 @@ fn tick(context: &Context) {
         router.tick(now);
     });
     context.leases(LeaseTable::tick);
+    let config = &context.settings.routing;
+    subscription::inbox(context, |inbox| {
+        inbox.tick(config.tick_interval, config.slow_after)
+    });
     context.update_availability();
     context.mailbox.wake_if_pending();
 }

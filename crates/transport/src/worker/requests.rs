@@ -23,7 +23,7 @@ use crate::context::Context;
 use crate::leases::{LeaseTable, QueueSettings};
 use crate::receiver::Receiver;
 use crate::routing::{Router, Time};
-use crate::tasks::{lease_manager, presence, pubsub};
+use crate::tasks::{lease_manager, presence, publish, subscription};
 use crate::{Failure, Notification, ReceiverKind, Request};
 
 /// How often a flush checks whether it's done. It's short, because it may be delaying process exit.
@@ -38,20 +38,23 @@ const LENGTH_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) fn begin(context: &Rc<Context>, id: u64, request: Request) {
     let context = Rc::clone(context);
     let mut task = Box::pin(async move {
-        let result = context.catch_panic(serve(&context, id, request)).await;
         let bug = || Err((Failure::OutcomeUnknown, "a bug in the transport".to_owned()));
-        context.emit(Notification::Done(id, result.unwrap_or_else(bug)));
+        let served = context.catch_panic(serve(&context, id, request)).await;
+        if let Some(result) = served.unwrap_or_else(|| Some(bug())) {
+            context.emit(Notification::Done(id, result));
+        }
     });
     if (&mut task).now_or_never().is_none() {
         spawn_local(task);
     }
 }
 
+/// Returns the answer, or `None` if it has already been sent.
 async fn serve(
     context: &Rc<Context>,
     seq: u64,
     request: Request,
-) -> Result<u64, (Failure, String)> {
+) -> Option<Result<u64, (Failure, String)>> {
     let request_timeout = context.settings.routing.request_timeout;
     match request {
         Request::Connect => {
@@ -77,6 +80,7 @@ async fn serve(
                 opened.closed.run_until_cancelled(waiting).await;
             });
             timeout(request_timeout, receiver.ready(context)).await.ok();
+            receiver.has_opened.set(true);
         }
         Request::Close(id) => {
             let receiver = context.receivers.borrow().get(&id).cloned();
@@ -85,6 +89,7 @@ async fn serve(
                 let limit = context.settings.routing.reader_close_timeout();
                 timeout(limit, close(context, &receiver)).await.ok();
                 context.receivers.borrow_mut().remove(&id);
+                subscription::inbox(context, |inbox| inbox.close(id));
                 // The result must not overtake the receiver's last replies or events.
                 while context.mailbox.has_deliveries(id) {
                     sleep(FLUSH_INTERVAL).await;
@@ -99,7 +104,7 @@ async fn serve(
         }
         Request::Flush => loop {
             match context.route(|router, _| router.poll_flush(seq)) {
-                Some(waiting) => return Ok(waiting as u64),
+                Some(waiting) => return Some(Ok(waiting as u64)),
                 None => sleep(FLUSH_INTERVAL).await,
             }
         },
@@ -107,14 +112,12 @@ async fn serve(
             flush(context, |router, now| router.close_sender(sender, seq, now)).await
         }
         Request::Publish(event) => {
-            context.unconfirmed_events.update(|count| count + 1);
-            let result = pubsub::publish(context, &event).await;
-            context.unconfirmed_events.update(|count| count - 1);
-            return result;
+            publish::publish(context, seq, event).await;
+            return None;
         }
         Request::Length(key) => {
             let length = sum(context, command("LLEN", key), LENGTH_TIMEOUT).await;
-            return length.ok_or_else(|| (Failure::NoBroker, context.last_failure()));
+            return Some(length.ok_or_else(|| (Failure::NoBroker, context.last_failure())));
         }
         Request::Clear(key) => {
             context.route(|router, _| router.clear(&key));
@@ -132,7 +135,7 @@ async fn serve(
             context.shutdown_waiters.borrow_mut().clear();
         }
     }
-    Ok(0)
+    Some(Ok(0))
 }
 
 async fn flush(context: &Context, is_done: impl Fn(&mut Router, Time) -> bool) {
@@ -182,6 +185,7 @@ fn new_receiver(context: &Context, id: u32, queue: Rc<str>, kind: ReceiverKind) 
         links: RefCell::default(),
         empty_at: Cell::new(None),
         start_timeout: RefCell::default(),
+        has_opened: Cell::new(false),
         has_presence: Cell::new(false),
     };
     if let ReceiverKind::Reader(options) = &receiver.kind {

@@ -10,7 +10,7 @@
 //! | `unconfirmed.rs` | A job whose `send()` has resolved is kept until it's confirmed |
 //! | `repeats.rs` | No message runs twice without a reason |
 //! | `times.rs` | Every message completes in time |
-//! | `order.rs` | On a stable fleet, each publisher's events stay in order |
+//! | `order.rs` | Each publisher's events stay in order, unless faults overlap |
 //! | `memory.rs` | Senders hold no messages outside their outbox, and give back all of its room |
 
 mod losses;
@@ -60,7 +60,7 @@ pub(super) struct Report {
 pub(super) fn check_messages(world: &World, dead_letters: &[MessageId]) {
     let scenario = &world.scenario;
     let mut history = world.history.borrow_mut();
-    let mut violations = order::check_order(&history);
+    let mut violations = order::check_order(scenario, &history);
     for (id, message) in history.messages.iter().enumerate() {
         let problems = [
             losses::check_outcome(scenario, &history, message, dead_letters.contains(&id)),

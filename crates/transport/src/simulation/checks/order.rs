@@ -1,22 +1,26 @@
-//! Safety: on a stable fleet, one publisher's events reach each subscriber in order.
+//! Safety: one publisher's events reach each subscriber in order, unless faults overlap.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::simulation::history::{History, MessageId};
+use crate::simulation::scenario::Scenario;
 use crate::simulation::seconds;
 
 /// A channel returns to a restarted broker once `publishSettleTime` has passed.
 const SETTLE_TIME: Duration = seconds(8);
 
-pub(super) fn check_order(history: &History) -> Vec<(Option<MessageId>, String)> {
+pub(super) fn check_order(
+    scenario: &Scenario,
+    history: &History,
+) -> Vec<(Option<MessageId>, String)> {
     let mut newest = BTreeMap::new();
     let mut violations = Vec::new();
     for &(subscriber, id) in &history.received_events {
         let newest = newest
             .entry((subscriber, history.messages[id].sender_pid))
             .or_insert(id);
-        if id < *newest && !may_have_moved(history, id, *newest) {
+        if id < *newest && !(scenario.faults_overlap && may_have_moved(history, id, *newest)) {
             violations.push((
                 Some(id),
                 format!("Event {id} was overtaken by event {newest}"),

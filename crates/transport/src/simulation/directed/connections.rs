@@ -142,7 +142,9 @@ fn closed_subscription_is_restored_right_away() {
     subscribe(&mut fleet);
     fleet.brokers[0].server.close_connections("subscription");
     fleet.settle();
-    assert_eq!(fleet.request(publish("a", false), 100), Ok(1));
+    fleet.begin(publish("a", false));
+    fleet.settle();
+    assert_eq!(fleet.delivered, ["a"]);
 }
 
 #[test]
@@ -151,7 +153,7 @@ fn rejected_subscription_backs_off_and_is_never_reported_as_restored() {
     fleet.brokers[0].reject("SUBSCRIBE", FORBIDDEN);
     subscribe(&mut fleet);
     fleet.run(2000);
-    assert!((4..10).contains(&fleet.brokers[0].received("SUBSCRIBE")));
+    assert!((4..10).contains(&fleet.brokers[0].received("SUBSCRIBE imq:News ")));
     assert_eq!(fleet.logged(LogCode::SubscriptionInterrupted), 0);
 }
 

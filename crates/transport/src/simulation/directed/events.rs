@@ -39,10 +39,11 @@ fn event_without_subscribers_tries_two_brokers_and_warns_unless_it_fans_out() {
     for (fans_out, attempts, warnings) in [(false, 2, 1), (true, 3, 0)] {
         let mut fleet = Fleet::new(3, None);
         assert_eq!(fleet.request(publish("a", fans_out), 200), Ok(0));
+        fleet.settle();
         let counts = fleet
             .brokers
             .iter()
-            .map(|broker| broker.received("PUBLISH"));
+            .map(|broker| broker.received("PUBLISH imq:News "));
         assert_eq!(counts.sum::<usize>(), attempts);
         assert_eq!(fleet.logged(LogCode::NoSubscriber), warnings);
     }

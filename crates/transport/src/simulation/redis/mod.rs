@@ -51,7 +51,7 @@ type Interceptor = Box<dyn Fn(&[Bytes]) -> Option<Reply>>;
 
 struct Client {
     name: String,
-    channel: Option<Bytes>,
+    channels: Vec<Bytes>,
     /// Whether its replies are dropped. Its commands still run.
     is_muted: bool,
     /// Whether its commands are dropped.
@@ -235,7 +235,7 @@ impl Server {
             id,
             Client {
                 name: String::new(),
-                channel: None,
+                channels: Vec::new(),
                 is_muted: false,
                 is_ignored: false,
                 cut: None,
@@ -375,13 +375,9 @@ impl Server {
         }
         match (&request[0][..], subcommand, own) {
             (_, _, None) | (b"QUIT", ..) => ok(),
-            (
-                b"PING",
-                _,
-                Some(Client {
-                    channel: Some(_), ..
-                }),
-            ) => Reply::Array(vec![bulk_string("pong"), bulk_string("")]),
+            (b"PING", _, Some(own)) if !own.channels.is_empty() => {
+                Reply::Array(vec![bulk_string("pong"), bulk_string("")])
+            }
             (b"PING", ..) => bulk_string("PONG"),
             (b"HELLO", ..) => Reply::Array(vec![bulk_string("proto"), Reply::Integer(2)]),
             (b"INFO", ..) => bulk_string(&format!(
@@ -402,12 +398,16 @@ impl Server {
                 Reply::Integer(self.unblock(number(&request[2]) as ClientId).into())
             }
             (b"SUBSCRIBE", _, Some(own)) => {
-                own.channel = Some(request[1].clone());
-                Reply::Array(vec![
-                    bulk_string("subscribe"),
-                    Reply::String(request[1].clone()),
-                    Reply::Integer(1),
-                ])
+                own.channels = request[1..].to_vec();
+                let confirm = |index: usize| {
+                    let channel = Reply::String(request[index].clone());
+                    let count = Reply::Integer(index as i64);
+                    Reply::Array(vec![bulk_string("subscribe"), channel, count])
+                };
+                for index in 2..request.len() {
+                    own.pushes.send(confirm(index)).ok();
+                }
+                confirm(1)
             }
             (b"PUBLISH", ..) => {
                 let event = Reply::Array(vec![
@@ -417,7 +417,7 @@ impl Server {
                 ]);
                 let subscribers = clients
                     .values()
-                    .filter(|client| client.channel.as_ref() == Some(&request[1]));
+                    .filter(|client| client.channels.contains(&request[1]));
                 Reply::Integer(
                     subscribers
                         .filter(|client| client.pushes.send(event.clone()).is_ok())

@@ -1,0 +1,378 @@
+//! Publishes events.
+//!
+//! Subscribers listen on every broker, so two copies survive a fault on any one of them. The
+//! *original* goes to the event's channel. The *spare* goes through the channel's next broker, on a
+//! channel that only our subscribers listen to. `publish()` resolves once either is confirmed, and
+//! the task then sees the other one through.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::{Either, maybe_done, select};
+use futures_util::stream::FuturesUnordered;
+use imqueue_common::Level;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
+
+use super::broker_io::ExecuteError;
+use super::subscription::warn_spare_forbidden;
+use crate::api::log_code::LogCode;
+use crate::broker::Broker;
+use crate::client::resp::Reply;
+use crate::context::Context;
+use crate::events::spare_channel;
+use crate::routing::{BrokerId, ConnectionState, Membership};
+use crate::{Failure, Notification, Publication};
+
+/// How often a waiting event checks for room in its broker's window. Every later event is stuck
+/// behind it, so the interval is short.
+const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// New events fail immediately if this much is already queued behind a hung broker.
+///
+/// A larger burst can still wait for a healthy broker, or for `request_timeout` if none is
+/// connected.
+const MAX_WAITING_BYTES: usize = 16_000_000;
+
+/// A waiting event's memory usage in bytes, on top of its payload.
+const EVENT_OVERHEAD: usize = 2000;
+
+/// Why an event, or one copy of it, wasn't confirmed.
+struct Unconfirmed {
+    failure: Failure,
+    cause: String,
+    /// Whether an ACL refused it.
+    is_forbidden: bool,
+}
+
+impl Unconfirmed {
+    fn new(failure: Failure, cause: String) -> Self {
+        Self {
+            failure,
+            cause,
+            is_forbidden: false,
+        }
+    }
+
+    /// Combines the failures of two copies. An unknown outcome wins, since it isn't safe to retry.
+    fn or(self, other: Self) -> Self {
+        match self.failure {
+            Failure::OutcomeUnknown => self,
+            Failure::NoBroker => other,
+        }
+    }
+}
+
+/// One call to `publish()`.
+struct Publisher<'a> {
+    context: &'a Context,
+    event: Publication,
+    /// The user's request, until it's answered.
+    request: Cell<Option<u64>>,
+    /// Whether any confirmed copy reached a subscriber.
+    has_subscribers: Cell<bool>,
+}
+
+/// Publishes an event, and answers `request` as soon as there's an outcome.
+pub(crate) async fn publish(context: &Context, request: u64, event: Publication) {
+    let mut publisher = Publisher {
+        context,
+        event,
+        request: Cell::new(Some(request)),
+        has_subscribers: Cell::new(false),
+    };
+    context.unconfirmed_events.update(|count| count + 1);
+    let result = match publisher.event.fans_out {
+        true => Box::pin(publisher.fan_out()).await,
+        false => publisher.send_with_spare().await,
+    };
+    context.unconfirmed_events.update(|count| count - 1);
+    publisher.report(result);
+}
+
+impl Publisher<'_> {
+    fn report(&self, result: Result<(), Unconfirmed>) {
+        let Self { context, event, .. } = self;
+        let channel = &event.channel;
+        match (result, self.request.take(), self.has_subscribers.get()) {
+            (Err(Unconfirmed { failure, cause, .. }), Some(request), _) => {
+                context.emit(Notification::Done(request, Err((failure, cause))));
+            }
+            (Err(Unconfirmed { cause, .. }), None, false) => {
+                let line = format!("{channel}: an event may not have been delivered: {cause}");
+                context.log(Level::Error, LogCode::PublishFailed, line, 1);
+            }
+            (Err(Unconfirmed { cause, .. }), None, true) => self.log_skipped(&cause),
+            (Ok(()), _, false) if !event.fans_out => {
+                let line = format!("an event on {channel} had no subscriber");
+                context.log(Level::Warn, LogCode::NoSubscriber, line, 0);
+            }
+            (Ok(()), ..) => {}
+        }
+    }
+
+    fn log_skipped(&self, cause: &str) {
+        let channel = &self.event.channel;
+        let line = format!("one copy of an event on {channel} may be lost: {cause}");
+        self.context
+            .log(Level::Warn, LogCode::BrokerSkipped, line, 0);
+    }
+
+    /// Sends both copies. Fails unless the original is confirmed, as stock subscribers need it.
+    async fn send_with_spare(&mut self) -> Result<(), Unconfirmed> {
+        let context = self.context;
+        let mut second = None;
+        // A spare waits for room too, but only while its broker responds.
+        let spare_must_wait = |first| {
+            let mut channels = context.channels.borrow_mut();
+            let forbidding = &channels.get(&self.event.channel).forbidding_brokers;
+            second = self.pick(&[forbidding, &[first][..]].concat());
+            let full = second.take_if(|broker| !self.has_room(broker));
+            full.is_some_and(|broker| !context.health(&broker).is_suspect)
+        };
+        let first = self.wait_for_broker(&[], spare_must_wait).await?;
+        self.add_id(second.is_some());
+        let original = self.send(&first, self.event.channel.as_bytes());
+        let original = pin!(self.see_through(first.id, original));
+        let Some(second) = second else {
+            return original.await;
+        };
+        let spare = self.send(&second, &spare_channel(&self.event.channel));
+        let mut spare = pin!(maybe_done(spare));
+        let result = match select(original, &mut spare).await {
+            Either::Left((result, _)) => result,
+            Either::Right(((), original)) => original.await,
+        };
+        if let Err(failure) = result {
+            spare.as_mut().await;
+            return Err(match spare.take_output() {
+                Some(Err(spare)) => spare.or(failure),
+                _ => failure,
+            });
+        }
+        // A shutdown waits for this task, so don't let a stalled spare hold it up.
+        let limit = context.settings.routing.slow_after;
+        second.unless_silent(context, limit, &mut spare).await;
+        if let Some(Err(spare)) = spare.take_output()
+            && spare.is_forbidden
+        {
+            self.stop_spares_on(&second);
+        }
+        Ok(())
+    }
+
+    fn stop_spares_on(&self, broker: &Broker) {
+        let mut channels = self.context.channels.borrow_mut();
+        let forbidding = &mut channels.get(&self.event.channel).forbidding_brokers;
+        if !forbidding.contains(&broker.id) {
+            forbidding.push(broker.id);
+        }
+        warn_spare_forbidden(self.context, broker);
+    }
+
+    /// Waits for the original's reply, and tries other brokers if no subscriber can have received
+    /// it. An unconfirmed original is never sent again, as stock subscribers can't drop duplicates.
+    async fn see_through(
+        &self,
+        first: BrokerId,
+        reply: impl Future<Output = Result<u64, Unconfirmed>>,
+    ) -> Result<(), Unconfirmed> {
+        match reply.await {
+            Ok(1..) => Ok(()),
+            // Boxed, so that the rare cases don't inflate every event's task.
+            result => Box::pin(self.retry(first, result)).await,
+        }
+    }
+
+    async fn retry(
+        &self,
+        first: BrokerId,
+        mut result: Result<u64, Unconfirmed>,
+    ) -> Result<(), Unconfirmed> {
+        let channel = &self.event.channel;
+        let mut tried = vec![first];
+        while let Err(rejection) = &result
+            && rejection.failure == Failure::NoBroker
+        {
+            debug!(%channel, reason = rejection.cause, "event rejected, looking for another broker");
+            match self.wait_for_broker(&tried, |_| false).await {
+                Ok(broker) => {
+                    tried.push(broker.id);
+                    result = self.send(&broker, channel.as_bytes()).await;
+                }
+                Err(none_left) => return result.map(drop).map_err(|last| none_left.or(last)),
+            }
+        }
+        // Stock subscribers may just be unable to connect to that broker, so try one more.
+        if result? == 0
+            && let Some(broker) = self.pick(&tried).filter(|broker| self.has_room(broker))
+        {
+            let limit = self.context.settings.routing.second_publish_timeout();
+            timeout(limit, self.send(&broker, channel.as_bytes()))
+                .await
+                .ok();
+        }
+        Ok(())
+    }
+
+    /// Publishes on every broker. Waits for one that's behind or reconnecting, until it's hung.
+    async fn fan_out(&mut self) -> Result<(), Unconfirmed> {
+        let context = self.context;
+        let hung_at = Instant::now() + context.settings.routing.hung_after;
+        let is_awaited = |broker: &Rc<Broker>| match context.state(broker) {
+            ConnectionState::Connecting(Membership::Up) => {
+                !broker.has_failed.get() && Instant::now() < hung_at
+            }
+            _ => !self.has_room(broker) && !context.health(broker).is_hung,
+        };
+        self.wait_for_broker(&[], |_| context.brokers().iter().any(is_awaited))
+            .await?;
+
+        let mut brokers = context.brokers();
+        brokers.retain(|broker| {
+            let is_expected = !broker.is_duplicate.get() && !broker.has_left.get();
+            is_expected || context.state(broker).is_connected()
+        });
+        for hung in brokers.extract_if(.., |broker| !self.has_room(broker)) {
+            self.log_skipped(&format!("{}: it is not responding", hung.endpoint));
+        }
+        self.add_id(brokers.len() > 1);
+        let channel = self.event.channel.as_bytes();
+        let replies = brokers.iter().map(|broker| self.send(broker, channel));
+        let replies = FuturesUnordered::from_iter(replies);
+        let failures = replies.filter_map(async |reply| reply.err());
+        let failures = failures.collect::<Vec<_>>().await;
+        if self.request.get().is_some() {
+            let failure = failures.into_iter().reduce(Unconfirmed::or);
+            return Err(failure.unwrap_or_else(|| self.no_broker()));
+        }
+        for failure in failures {
+            self.log_skipped(&failure.cause);
+        }
+        Ok(())
+    }
+
+    /// Numbers the event. Call this right after [`wait_for_broker`](Self::wait_for_broker), and then
+    /// send it without yielding, so that the numbers follow the order of the calls and the writes.
+    fn add_id(&mut self, has_copies: bool) {
+        let mut channels = self.context.channels.borrow_mut();
+        let id = channels.get(&self.event.channel).next_id(has_copies);
+        id.append_to(&mut self.event.payload);
+    }
+
+    /// Returns the channel's best broker that isn't `excluded`.
+    fn pick(&self, excluded: &[BrokerId]) -> Option<Rc<Broker>> {
+        let Self { context, event, .. } = self;
+        context.broker(context.route(|router, now| {
+            router.pick_for_event(&event.channel, event.settle_time, excluded, now)
+        })?)
+    }
+
+    fn has_room(&self, broker: &Broker) -> bool {
+        self.context.router.borrow().has_room(broker.id)
+    }
+
+    fn no_broker(&self) -> Unconfirmed {
+        Unconfirmed::new(Failure::NoBroker, self.context.last_failure())
+    }
+
+    /// Waits until a broker has room for the event, and for as long as its other `copies_must_wait`.
+    /// Events pass through in order, so they can't overtake each other.
+    async fn wait_for_broker(
+        &self,
+        tried: &[BrokerId],
+        mut copies_must_wait: impl FnMut(BrokerId) -> bool,
+    ) -> Result<Rc<Broker>, Unconfirmed> {
+        let context = self.context;
+        let config = &context.settings.routing;
+        let unsent = |cause: &str| {
+            let cause = format!("it was not sent: {cause}");
+            Err(Unconfirmed::new(Failure::OutcomeUnknown, cause))
+        };
+        let waiting_bytes = &context.waiting_event_bytes;
+        let is_stalled = || {
+            let awaited = context.awaited_event_broker.get();
+            awaited
+                .and_then(|id| context.broker(id))
+                .is_some_and(|broker| context.health(&broker).is_hung)
+        };
+        if waiting_bytes.get() > MAX_WAITING_BYTES && is_stalled() {
+            return unsent("no broker is responding, and 16 MB of events are already waiting");
+        }
+        let began_at = Instant::now();
+        let bytes = EVENT_OVERHEAD + self.event.payload.len();
+        waiting_bytes.update(|sum| sum + bytes);
+        let _turn = context.publish_lock.lock().await;
+        let result = loop {
+            let picked = self.pick(tried);
+            let awaited = picked.as_ref().map(|broker| broker.id);
+            context.awaited_event_broker.set(awaited);
+            match picked {
+                Some(broker) if self.has_room(&broker) => match copies_must_wait(broker.id) {
+                    false => break Ok(broker),
+                    true => sleep(ROOM_POLL_INTERVAL).await,
+                },
+                Some(broker)
+                    if began_at.elapsed().min(context.health(&broker).silence)
+                        > config.send_timeout =>
+                {
+                    break unsent("no broker is responding");
+                }
+                Some(_) => sleep(ROOM_POLL_INTERVAL).await,
+                None if !tried.is_empty() => break Err(self.no_broker()),
+                // A new process may not have discovered any brokers yet.
+                None if began_at.elapsed() > config.request_timeout
+                    && context.discovery_finished.is_cancelled() =>
+                {
+                    break unsent(&context.last_failure());
+                }
+                None => sleep(config.tick_interval).await,
+            }
+        };
+        context.awaited_event_broker.set(None);
+        waiting_bytes.update(|sum| sum - bytes);
+        result
+    }
+
+    /// Writes one copy immediately, and returns a future for its number of subscribers.
+    fn send<'a>(
+        &'a self,
+        broker: &'a Broker,
+        channel: &[u8],
+    ) -> impl Future<Output = Result<u64, Unconfirmed>> + use<'a> {
+        let context = self.context;
+        let command = [b"PUBLISH", channel, self.event.payload.as_bytes()];
+        let replies = broker.execute_args(context, &command);
+        async move {
+            let limit = context.settings.routing.write_timeout;
+            let failed = |failure, cause: &str| {
+                Unconfirmed::new(failure, format!("{}: {cause}", broker.endpoint))
+            };
+            match broker.unless_silent(context, limit, replies).await {
+                Some(Ok(replies)) => match &replies[0] {
+                    refusal @ Reply::Error(error) => Err(Unconfirmed {
+                        is_forbidden: refusal.is_forbidden(),
+                        ..failed(Failure::NoBroker, error)
+                    }),
+                    subscribers => Ok(self.confirm(subscribers.integer().unwrap_or(0) as u64)),
+                },
+                Some(Err(ExecuteError::NotSent)) => Err(failed(Failure::NoBroker, "not connected")),
+                Some(Err(ExecuteError::Unknown)) => {
+                    Err(failed(Failure::OutcomeUnknown, "the connection was closed"))
+                }
+                None => Err(failed(Failure::OutcomeUnknown, "no reply")),
+            }
+        }
+    }
+
+    fn confirm(&self, subscribers: u64) -> u64 {
+        self.has_subscribers.update(|has| has || subscribers > 0);
+        if let Some(request) = self.request.take() {
+            self.context.emit(Notification::Done(request, Ok(0)));
+        }
+        subscribers
+    }
+}
