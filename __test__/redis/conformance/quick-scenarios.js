@@ -16,6 +16,8 @@ exports.QUICK_SCENARIOS = [
     'events: order is preserved while the publisher reconnects',
     "events: an unconfirmed event isn't published again on another broker",
     'events: a new subscriber covers the whole fleet once subscribe() resolves',
+    'event copies: none is missed, repeated or reordered if a broker is killed',
+    'limits: memory follows the bytes that arrive, not the length that a peer claims',
     'core 3.6+: every packet format is read, and invalid packets are reported',
     'discoveryOnly leaves message delivery to core',
 

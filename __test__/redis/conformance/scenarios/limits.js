@@ -217,17 +217,23 @@ for (const [otherName, breakBroker] of Object.entries({
             () => manager.stats().brokers[broker.address].state,
             'hung',
         );
-        const published = publish(3);
+        const published = [];
 
         if (otherName === 'is dead') {
             // Two events use up the broker's 2 MB allowance and time out, while the third waits.
+            published.push(...publish(3));
             await world.expectEqual('2 events time out', failures, 2);
         } else {
-            // Two spare copies use it up, so all three wait once they've been rejected.
-            await world.expectMatch('3 are rejected', () => other.call('INFO'), /NOPERM:count=3/);
+            // This event's spare copy uses it up, so the original waits once it has been rejected.
+            published.push(queue.publish({ text: 'x'.repeat(3 * MB) }, 'News'));
+            await world.expectMatch(
+                'it is rejected',
+                () => other.call('INFO', 'errorstats'),
+                /NOPERM/,
+            );
         }
         published.push(...publish(25));
-        await world.expectEqual('16 events wait, and the rest fail', failures, 12);
+        await world.expectEqual('16 MB of events wait, and the rest fail', failures, 12);
         world.checkMatch(
             'the limit is logged, even right after the timeouts',
             world.warnings,

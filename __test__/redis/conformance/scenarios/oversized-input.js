@@ -100,18 +100,19 @@ exports['limits: a compression bomb and an oversized message become dead letters
         const member = gzipSync(Buffer.alloc(MB, ' '));
         const errors = [];
 
-        await broker.call(
-            'LPUSH',
-            'imq:Work',
-            Buffer.concat(times(500, () => member)).toString('latin1'),
-        );
-        await broker.call('LPUSH', 'imq:Work', `Z${zstdBomb(4000).toString('base64')}`);
+        // This goes first. Behind a bomb, which blocks the event loop, it could be read twice.
         await broker.call(
             'EVAL',
             `redis.call('LPUSH', KEYS[1], string.rep('x', 34e6))`,
             1,
             'imq:Work',
         );
+        await broker.call(
+            'LPUSH',
+            'imq:Work',
+            Buffer.concat(times(500, () => member)).toString('latin1'),
+        );
+        await broker.call('LPUSH', 'imq:Work', `Z${zstdBomb(4000).toString('base64')}`);
         await world.push(broker, 5);
         const grownMb = watchMemory();
         const queue = world.createQueue('Work', SAFE);

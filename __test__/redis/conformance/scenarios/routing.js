@@ -298,6 +298,7 @@ exports['messages sent after destroy() avoid a full broker'] = {
 exports['destroying a sender whose broker is frozen reports ERR_OUTCOME_UNKNOWN'] = {
     brokers: 1,
     control: false,
+    manager: { routing: { sendTimeout: 6000 } },
     async run(world, broker) {
         await world.queue();
         const sender = await world.queue({ name: 'Sender' });

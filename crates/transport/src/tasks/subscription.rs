@@ -158,11 +158,13 @@ async fn forward(context: &Context, receiver: &Receiver, link: &Link, connection
                     sleep(interval).await;
                 }
             }
-            [_, _, Reply::TooLarge(bytes)] => context.log_too_large(
+            [_, channel, Reply::TooLarge(bytes)] => context.log_too_large(
                 &link.broker,
                 &receiver.queue,
                 *bytes,
                 "The event is dropped",
+                // Only the original counts, and a spare's channel isn't UTF-8.
+                channel.as_str().is_some().into(),
             ),
             _ => {}
         }

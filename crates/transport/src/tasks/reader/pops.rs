@@ -246,6 +246,7 @@ impl Reader {
             &receiver.queue,
             *bytes,
             consequence,
+            1,
         );
         Some(Bytes::new())
     }
