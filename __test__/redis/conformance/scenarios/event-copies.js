@@ -165,20 +165,20 @@ exports["event copies: no channel name gets another channel's spares"] = scenari
 
 exports['event copies: an oversized event counts once'] = scenario(
     async world => {
-        const manager = world.createManager({ maxMessageBytes: 1_000_000 });
+        const manager = world.createManager({ maxMessageBytes: 3_000_000 });
         const publisher = await world.queue({ clusterManagers: [manager], name: 'Publisher' });
 
         world.defer(() => manager.destroy());
         const queue = await world.queue();
 
         await queue.subscribe('News', world.receive);
-        await publisher.publish({ text: 'x'.repeat(200_000) }, 'News');
+        await publisher.publish({ text: 'x'.repeat(2_000_000) }, 'News');
         await world.publish(publisher);
         await world.expectEqual('the next event arrives', () => world.lost, 0);
         await queue.unsubscribe();
         world.checkEqual('stats() counts it', world.manager.stats().failures.tooLarge, 1);
     },
-    { manager: { maxMessageBytes: 100_000 } },
+    { manager: { maxMessageBytes: 1_000_000 } },
 );
 
 exports['event copies: an ACL that forbids the spare channel only causes a warning'] = scenario(

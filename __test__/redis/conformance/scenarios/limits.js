@@ -217,23 +217,12 @@ for (const [otherName, breakBroker] of Object.entries({
             () => manager.stats().brokers[broker.address].state,
             'hung',
         );
-        const published = [];
+        // Two events use up the broker's 2 MB allowance and time out, while the third waits.
+        const published = publish(3);
 
-        if (otherName === 'is dead') {
-            // Two events use up the broker's 2 MB allowance and time out, while the third waits.
-            published.push(...publish(3));
-            await world.expectEqual('2 events time out', failures, 2);
-        } else {
-            // This event's spare copy uses it up, so the original waits once it has been rejected.
-            published.push(queue.publish({ text: 'x'.repeat(3 * MB) }, 'News'));
-            await world.expectMatch(
-                'it is rejected',
-                () => other.call('INFO', 'errorstats'),
-                /NOPERM/,
-            );
-        }
+        await world.expectEqual('2 events time out', failures, 2);
         published.push(...publish(25));
-        await world.expectEqual('16 MB of events wait, and the rest fail', failures, 12);
+        await world.expectEqual('15 more events wait, and 10 fail', failures, 12);
         world.checkMatch(
             'the limit is logged, even right after the timeouts',
             world.warnings,

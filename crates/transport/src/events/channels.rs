@@ -15,6 +15,8 @@ pub(crate) struct Channels(RecentMap<u64, Channel>);
 pub(crate) struct Channel {
     stream: u64,
     next_number: u64,
+    /// Whether the last original reached more subscribers than its spare did. True until we know.
+    pub(crate) has_stock_subscribers: bool,
     /// The brokers whose ACL forbids the spare channel.
     pub(crate) forbidding_brokers: Vec<BrokerId>,
 }
@@ -25,6 +27,7 @@ impl Channels {
         self.0.get_or_insert_with(key, || Channel {
             stream: random(),
             next_number: 0,
+            has_stock_subscribers: true,
             forbidding_brokers: Vec::new(),
         })
     }

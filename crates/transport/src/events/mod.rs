@@ -10,7 +10,7 @@ mod inbox;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use channels::Channels;
+pub(crate) use channels::{Channel, Channels};
 pub(crate) use inbox::Inbox;
 
 /// Returns the channel for an event's *spare* copy, which stock subscribers don't listen to.

@@ -58,6 +58,8 @@ pub(super) enum RequestKind {
     Search(u64),
     Move(MoveStep, Move),
     DrainState,
+    /// An event's spare copy.
+    Spare,
     Other,
 }
 
@@ -81,13 +83,18 @@ pub(super) struct BrokerRecord {
     pub(super) connected_at: Time,
     /// When the broker last replied or accepted more bytes of the oldest request.
     pub(super) progress_at: Time,
+    /// How long the broker has been slow, counted in ticks. A stall of our own thread can make it
+    /// look slow for a few of them.
+    pub(super) slow_for: Duration,
     /// The health status most recently written to the debug log.
     pub(super) logged_health: &'static str,
     pub(super) circuit: CircuitBreaker,
     pub(super) counters: BrokerCounters,
     /// The unanswered requests, oldest first, which is the order in which Redis replies.
     pub(super) requests: VecDeque<PendingRequest>,
+    /// The size of those requests, except for the spares.
     pub(super) pending_bytes: usize,
+    pub(super) spare_bytes: usize,
     /// The length of each long queue, and when it was measured.
     lengths: HashMap<Rc<str>, (u64, Time)>,
     /// The outbox messages that may still be on this broker.
@@ -109,11 +116,13 @@ impl BrokerRecord {
             known_since: now,
             connected_at: now,
             progress_at: now,
+            slow_for: Duration::ZERO,
             logged_health: Health::default().summary(),
             circuit: CircuitBreaker::default(),
             counters: BrokerCounters::default(),
             requests: VecDeque::new(),
             pending_bytes: 0,
+            spare_bytes: 0,
             lengths: HashMap::new(),
             backlogs: BTreeMap::new(),
             unread_queues: BTreeSet::new(),
@@ -121,7 +130,7 @@ impl BrokerRecord {
     }
 
     pub(super) fn begin(&mut self, kind: RequestKind, bytes: usize, sent_at: Time) {
-        self.pending_bytes += bytes;
+        *self.byte_count(&kind) += bytes;
         self.requests.push_back(PendingRequest {
             sent_at,
             bytes,
@@ -131,8 +140,15 @@ impl BrokerRecord {
 
     pub(super) fn finish_oldest(&mut self) -> Option<PendingRequest> {
         let request = self.requests.pop_front()?;
-        self.pending_bytes -= request.bytes;
+        *self.byte_count(&request.kind) -= request.bytes;
         Some(request)
+    }
+
+    fn byte_count(&mut self, kind: &RequestKind) -> &mut usize {
+        match kind {
+            RequestKind::Spare => &mut self.spare_bytes,
+            _ => &mut self.pending_bytes,
+        }
     }
 
     pub(super) fn waiting_since(&self) -> Option<Time> {

@@ -12,14 +12,15 @@
 //!
 //! `router.rs` implements the first row, and `failures.rs` the rest. `balancer.rs` picks brokers
 //! based on their responsiveness (`health.rs`), connection state (`state.rs`) and circuit breaker
-//! (`circuit.rs`). `senders.rs` limits how long `send()` waits. Timings are in `config.rs`, and
-//! `at_least_once/` has the outbox and its rules.
+//! (`circuit.rs`). `senders.rs` limits how long `send()` waits, and `events.rs` routes events.
+//! Timings are in `config.rs`, and `at_least_once/` has the outbox and its rules.
 
 mod at_least_once;
 mod balancer;
 mod broker_record;
 mod circuit;
 mod config;
+mod events;
 mod failures;
 mod health;
 mod message;
@@ -40,6 +41,7 @@ pub(crate) use at_least_once::unread::Readers;
 pub use broker_record::BrokerCounters;
 pub use circuit::{CircuitCause, CircuitState};
 pub use config::RoutingConfig;
+pub(crate) use events::SpareRoute;
 pub(crate) use failures::is_not_primary;
 pub(crate) use health::Health;
 pub(crate) use message::{Call, CallId, Delay, Message};

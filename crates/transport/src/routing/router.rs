@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tracing::debug;
 
@@ -375,17 +374,6 @@ impl Router {
         let broker = self.index(id).map(|index| &self.brokers[index]);
         broker.is_some_and(|broker| !broker.backlogs.is_empty() || self.has_in_flight_calls(broker))
             || !self.balancer.has_alternative(&self.brokers, id, now)
-    }
-
-    pub(crate) fn pick_for_event(
-        &mut self,
-        channel: &str,
-        settle_time: Duration,
-        tried: &[BrokerId],
-        now: Time,
-    ) -> Option<BrokerId> {
-        self.balancer
-            .pick_for_event(&self.brokers, channel, settle_time, tried, now)
     }
 
     /// Whether the broker's window has room for more unconfirmed bytes.

@@ -23,13 +23,16 @@ use crate::client::connection::{
 };
 use crate::client::resp::Reply;
 use crate::context::Context;
-use crate::routing::{ConnectionState, is_not_primary};
+use crate::routing::{BrokerId, ConnectionState, Router, Time, is_not_primary};
 use crate::system::random;
 use crate::{Auth, Membership};
 
 /// How much longer a silent connection gets once another one to the same broker has worked. The
 /// broker may have just woken up, with the old reply still on its way.
 pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
+
+/// Adds a request of some size to the router's list. It's [`Router::begin`] or one like it.
+pub(crate) type RecordRequest = fn(&mut Router, BrokerId, usize, Time);
 
 /// Why commands didn't get a reply.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -162,29 +165,33 @@ impl Broker {
         commands: &[Cmd],
     ) -> impl Future<Output = Result<Vec<Reply>, ExecuteError>> + use<> {
         let bytes = commands.iter().flat_map(args).map(<[u8]>::len).sum();
-        receive(self.begin(context, bytes, |purpose| self.request(commands, purpose)))
+        let request = |purpose| self.request(commands, purpose);
+        receive(self.begin(context, Router::begin, bytes, request))
     }
 
     /// Like [`execute`](Self::execute) for one command, but avoids the copy that a [`Cmd`] makes.
     pub(crate) fn execute_args(
         &self,
         context: &Context,
+        record: RecordRequest,
         args: &[&[u8]],
     ) -> impl Future<Output = Result<Vec<Reply>, ExecuteError>> + use<> {
         let bytes = args.iter().map(|arg| arg.len()).sum();
-        receive(self.begin(context, bytes, |purpose| self.request_args(args, purpose)))
+        let request = |purpose| self.request_args(args, purpose);
+        receive(self.begin(context, record, bytes, request))
     }
 
     /// Makes a request on the writer, if there is one.
     fn begin(
         &self,
         context: &Context,
+        record: RecordRequest,
         bytes: usize,
         request: impl FnOnce(Purpose),
     ) -> Option<oneshot::Receiver<Vec<Reply>>> {
         let has_writer = self.writer.borrow().is_some();
         has_writer.then(oneshot::channel).map(|(sender, replies)| {
-            context.route(|router, now| router.begin(self.id, bytes, now));
+            context.route(|router, now| record(router, self.id, bytes, now));
             request(Purpose::Task(sender));
             replies
         })

@@ -2,29 +2,29 @@
 //!
 //! Subscribers listen on every broker, so two copies survive a fault on any one of them. The
 //! *original* goes to the event's channel. The *spare* goes through the channel's next broker, on a
-//! channel that only our subscribers listen to. `publish()` resolves once either is confirmed, and
-//! the task then sees the other one through.
+//! channel that only our subscribers listen to. `publish()` normally resolves once either is
+//! confirmed, and the task then sees the other one through.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefMut};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::future::{Either, maybe_done, select};
+use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, TryFutureExt};
 use imqueue_common::Level;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use super::broker_io::ExecuteError;
+use super::broker_io::{ExecuteError, RecordRequest};
 use super::subscription::warn_spare_forbidden;
 use crate::api::log_code::LogCode;
 use crate::broker::Broker;
 use crate::client::resp::Reply;
 use crate::context::Context;
-use crate::events::spare_channel;
-use crate::routing::{BrokerId, ConnectionState, Membership};
+use crate::events::{Channel, spare_channel};
+use crate::routing::{BrokerId, ConnectionState, Membership, Router, SpareRoute};
 use crate::{Failure, Notification, Publication};
 
 /// How often a waiting event checks for room in its broker's window. Every later event is stuck
@@ -66,6 +66,9 @@ impl Unconfirmed {
     }
 }
 
+/// The number of subscribers that one copy reached.
+type Outcome = Result<u64, Unconfirmed>;
+
 /// One call to `publish()`.
 struct Publisher<'a> {
     context: &'a Context,
@@ -87,7 +90,7 @@ pub(crate) async fn publish(context: &Context, request: u64, event: Publication)
     context.unconfirmed_events.update(|count| count + 1);
     let result = match publisher.event.fans_out {
         true => Box::pin(publisher.fan_out()).await,
-        false => publisher.send_with_spare().await,
+        false => publisher.send_through_two().await,
     };
     context.unconfirmed_events.update(|count| count - 1);
     publisher.report(result);
@@ -122,100 +125,123 @@ impl Publisher<'_> {
     }
 
     /// Sends both copies. Fails unless the original is confirmed, as stock subscribers need it.
-    async fn send_with_spare(&mut self) -> Result<(), Unconfirmed> {
-        let context = self.context;
-        let mut second = None;
-        // A spare waits for room too, but only while its broker responds.
+    async fn send_through_two(&mut self) -> Result<(), Unconfirmed> {
+        let mut route = SpareRoute::Nowhere;
         let spare_must_wait = |first| {
-            let mut channels = context.channels.borrow_mut();
-            let forbidding = &channels.get(&self.event.channel).forbidding_brokers;
-            second = self.pick(&[forbidding, &[first][..]].concat());
-            let full = second.take_if(|broker| !self.has_room(broker));
-            full.is_some_and(|broker| !context.health(&broker).is_suspect)
+            let Self { context, event, .. } = &*self;
+            let excluded = [&self.channel().forbidding_brokers, &[first][..]].concat();
+            route = context.route(|router, now| {
+                router.pick_for_spare(&event.channel, event.settle_time, excluded, now)
+            });
+            route == SpareRoute::Wait
         };
         let first = self.wait_for_broker(&[], spare_must_wait).await?;
+        let second = match route {
+            SpareRoute::Through(id) => self.context.broker(id),
+            _ => None,
+        };
         self.add_id(second.is_some());
-        let original = self.send(&first, self.event.channel.as_bytes());
-        let original = pin!(self.see_through(first.id, original));
-        let Some(second) = second else {
-            return original.await;
-        };
-        let spare = self.send(&second, &spare_channel(&self.event.channel));
-        let mut spare = pin!(maybe_done(spare));
-        let result = match select(original, &mut spare).await {
-            Either::Left((result, _)) => result,
-            Either::Right(((), original)) => original.await,
-        };
-        if let Err(failure) = result {
-            spare.as_mut().await;
-            return Err(match spare.take_output() {
-                Some(Err(spare)) => spare.or(failure),
-                _ => failure,
-            });
+        // Boxed, so that the events of a large burst take little memory while they wait above.
+        match second {
+            Some(second) => Box::pin(self.send_with_spare(&first, &second)).await,
+            None => Box::pin(self.see_through(&first, self.send_original(&first)))
+                .await
+                .map(drop),
         }
-        // A shutdown waits for this task, so don't let a stalled spare hold it up.
-        let limit = context.settings.routing.slow_after;
-        second.unless_silent(context, limit, &mut spare).await;
-        if let Some(Err(spare)) = spare.take_output()
-            && spare.is_forbidden
-        {
-            self.stop_spares_on(&second);
+    }
+
+    async fn send_with_spare(&self, first: &Broker, second: &Broker) -> Result<(), Unconfirmed> {
+        let original = pin!(self.see_through(first, self.send_original(first)));
+        let channel = spare_channel(&self.event.channel);
+        let spare = pin!(self.send(second, Router::begin_spare, &channel));
+        let (original, spare) = match select(original, spare).await {
+            Either::Left((original @ Ok(_), spare)) => {
+                // A shutdown waits for this task, so don't let a stalled spare hold it up.
+                let limit = self.context.settings.routing.slow_after;
+                let spare = second.unless_silent(self.context, limit, spare).await;
+                (original, spare)
+            }
+            Either::Left((original, spare)) => (original, Some(spare.await)),
+            Either::Right((spare @ Ok(_), original)) => {
+                (self.after_spare(first, original).await, Some(spare))
+            }
+            Either::Right((spare, original)) => (original.await, Some(spare)),
+        };
+        match (original, spare) {
+            (Ok(original), Some(Ok(spare))) => {
+                self.channel().has_stock_subscribers = original > spare;
+            }
+            (Ok(_), Some(Err(spare))) if spare.is_forbidden => self.stop_spares_on(second),
+            (Ok(_), _) => {}
+            (Err(original), Some(Err(spare))) => return Err(spare.or(original)),
+            (Err(original), _) => {
+                self.resolve();
+                return Err(original);
+            }
         }
         Ok(())
     }
 
+    /// Resolves `publish()` now that the spare is confirmed, and waits for the original.
+    ///
+    /// A caller that moved on would send more originals to a broker that may be dead. If there are
+    /// stock subscribers, who would miss them all, it's held until the channel leaves that broker.
+    async fn after_spare(
+        &self,
+        first: &Broker,
+        mut original: impl Future<Output = Outcome> + Unpin,
+    ) -> Outcome {
+        let interval = self.context.settings.routing.tick_interval;
+        while self.channel().has_stock_subscribers && !self.context.health(first).is_suspect {
+            if let Ok(outcome) = timeout(interval, &mut original).await {
+                return outcome;
+            }
+        }
+        self.resolve();
+        original.await
+    }
+
     fn stop_spares_on(&self, broker: &Broker) {
-        let mut channels = self.context.channels.borrow_mut();
-        let forbidding = &mut channels.get(&self.event.channel).forbidding_brokers;
-        if !forbidding.contains(&broker.id) {
-            forbidding.push(broker.id);
+        if !self.channel().forbidding_brokers.contains(&broker.id) {
+            self.channel().forbidding_brokers.push(broker.id);
         }
         warn_spare_forbidden(self.context, broker);
     }
 
     /// Waits for the original's reply, and tries other brokers if no subscriber can have received
     /// it. An unconfirmed original is never sent again, as stock subscribers can't drop duplicates.
-    async fn see_through(
-        &self,
-        first: BrokerId,
-        reply: impl Future<Output = Result<u64, Unconfirmed>>,
-    ) -> Result<(), Unconfirmed> {
+    async fn see_through(&self, first: &Broker, reply: impl Future<Output = Outcome>) -> Outcome {
         match reply.await {
-            Ok(1..) => Ok(()),
+            delivered @ Ok(1..) => delivered,
             // Boxed, so that the rare cases don't inflate every event's task.
-            result => Box::pin(self.retry(first, result)).await,
+            outcome => Box::pin(self.retry(first.id, outcome)).await,
         }
     }
 
-    async fn retry(
-        &self,
-        first: BrokerId,
-        mut result: Result<u64, Unconfirmed>,
-    ) -> Result<(), Unconfirmed> {
-        let channel = &self.event.channel;
+    async fn retry(&self, first: BrokerId, mut outcome: Outcome) -> Outcome {
         let mut tried = vec![first];
-        while let Err(rejection) = &result
+        while let Err(rejection) = &outcome
             && rejection.failure == Failure::NoBroker
         {
-            debug!(%channel, reason = rejection.cause, "event rejected, looking for another broker");
+            debug!(channel = %self.event.channel, reason = rejection.cause, "event rejected, looking for another broker");
             match self.wait_for_broker(&tried, |_| false).await {
                 Ok(broker) => {
                     tried.push(broker.id);
-                    result = self.send(&broker, channel.as_bytes()).await;
+                    outcome = self.send_original(&broker).await;
                 }
-                Err(none_left) => return result.map(drop).map_err(|last| none_left.or(last)),
+                Err(none_left) => return outcome.map_err(|last| none_left.or(last)),
             }
         }
         // Stock subscribers may just be unable to connect to that broker, so try one more.
-        if result? == 0
+        if let Ok(0) = outcome
             && let Some(broker) = self.pick(&tried).filter(|broker| self.has_room(broker))
         {
             let limit = self.context.settings.routing.second_publish_timeout();
-            timeout(limit, self.send(&broker, channel.as_bytes()))
-                .await
-                .ok();
+            if let Ok(Ok(subscribers)) = timeout(limit, self.send_original(&broker)).await {
+                return Ok(subscribers);
+            }
         }
-        Ok(())
+        outcome
     }
 
     /// Publishes on every broker. Waits for one that's behind or reconnecting, until it's hung.
@@ -240,8 +266,7 @@ impl Publisher<'_> {
             self.log_skipped(&format!("{}: it is not responding", hung.endpoint));
         }
         self.add_id(brokers.len() > 1);
-        let channel = self.event.channel.as_bytes();
-        let replies = brokers.iter().map(|broker| self.send(broker, channel));
+        let replies = brokers.iter().map(|broker| self.send_original(broker));
         let replies = FuturesUnordered::from_iter(replies);
         let failures = replies.filter_map(async |reply| reply.err());
         let failures = failures.collect::<Vec<_>>().await;
@@ -258,9 +283,13 @@ impl Publisher<'_> {
     /// Numbers the event. Call this right after [`wait_for_broker`](Self::wait_for_broker), and then
     /// send it without yielding, so that the numbers follow the order of the calls and the writes.
     fn add_id(&mut self, has_copies: bool) {
-        let mut channels = self.context.channels.borrow_mut();
-        let id = channels.get(&self.event.channel).next_id(has_copies);
+        let id = self.channel().next_id(has_copies);
         id.append_to(&mut self.event.payload);
+    }
+
+    fn channel(&self) -> RefMut<'_, Channel> {
+        let channels = self.context.channels.borrow_mut();
+        RefMut::map(channels, |channels| channels.get(&self.event.channel))
     }
 
     /// Returns the channel's best broker that isn't `excluded`.
@@ -337,15 +366,22 @@ impl Publisher<'_> {
         result
     }
 
-    /// Writes one copy immediately, and returns a future for its number of subscribers.
+    /// Like [`send`](Self::send), and resolves `publish()` once the copy is confirmed.
+    fn send_original<'a>(&'a self, broker: &'a Broker) -> impl Future<Output = Outcome> + use<'a> {
+        let reply = self.send(broker, Router::begin, self.event.channel.as_bytes());
+        reply.inspect_ok(|_| self.resolve())
+    }
+
+    /// Writes one copy immediately, and returns a future for its outcome.
     fn send<'a>(
         &'a self,
         broker: &'a Broker,
+        record: RecordRequest,
         channel: &[u8],
-    ) -> impl Future<Output = Result<u64, Unconfirmed>> + use<'a> {
+    ) -> impl Future<Output = Outcome> + use<'a> {
         let context = self.context;
         let command = [b"PUBLISH", channel, self.event.payload.as_bytes()];
-        let replies = broker.execute_args(context, &command);
+        let replies = broker.execute_args(context, record, &command);
         async move {
             let limit = context.settings.routing.write_timeout;
             let failed = |failure, cause: &str| {
@@ -357,7 +393,11 @@ impl Publisher<'_> {
                         is_forbidden: refusal.is_forbidden(),
                         ..failed(Failure::NoBroker, error)
                     }),
-                    subscribers => Ok(self.confirm(subscribers.integer().unwrap_or(0) as u64)),
+                    reply => {
+                        let subscribers = reply.integer().unwrap_or_default() as u64;
+                        self.has_subscribers.update(|has| has || subscribers > 0);
+                        Ok(subscribers)
+                    }
                 },
                 Some(Err(ExecuteError::NotSent)) => Err(failed(Failure::NoBroker, "not connected")),
                 Some(Err(ExecuteError::Unknown)) => {
@@ -368,11 +408,9 @@ impl Publisher<'_> {
         }
     }
 
-    fn confirm(&self, subscribers: u64) -> u64 {
-        self.has_subscribers.update(|has| has || subscribers > 0);
+    fn resolve(&self) {
         if let Some(request) = self.request.take() {
             self.context.emit(Notification::Done(request, Ok(0)));
         }
-        subscribers
     }
 }

@@ -39,7 +39,10 @@ pub(super) fn begin(context: &Rc<Context>, id: u64, request: Request) {
     let context = Rc::clone(context);
     let mut task = Box::pin(async move {
         let bug = || Err((Failure::OutcomeUnknown, "a bug in the transport".to_owned()));
-        let served = context.catch_panic(serve(&context, id, request)).await;
+        // Each wrapper would hold its own copy of a future that isn't boxed.
+        let served = context
+            .catch_panic(Box::pin(serve(&context, id, request)))
+            .await;
         if let Some(result) = served.unwrap_or_else(|| Some(bug())) {
             context.emit(Notification::Done(id, result));
         }

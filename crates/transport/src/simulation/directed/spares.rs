@@ -112,13 +112,66 @@ fn burst_that_fills_the_windows_still_gets_all_of_its_spares() {
     subscribe(&mut fleet);
     let [_, second] = find_route(&mut fleet);
     fleet.brokers[second].set_frozen(true);
-    for _ in 0..10 {
+    for _ in 0..20 {
         fleet.begin(publish(&"x".repeat(500_000), false));
     }
-    fleet.run(200);
+    fleet.run(250);
+    assert_eq!(fleet.delivered.len(), 1 + 16);
     fleet.brokers[second].set_frozen(false);
     fleet.run(1000);
-    assert_eq!(total(&fleet, PUBLISH_SPARE), 11);
+    assert_eq!(total(&fleet, PUBLISH_SPARE), 21);
+}
+
+#[test]
+fn spares_leave_a_slow_broker_and_never_hold_up_its_originals_or_messages() {
+    for brokers in [2, 3] {
+        let mut fleet = Fleet::with(brokers, RoutingConfig::default(), 1_000_000);
+        (0..brokers).for_each(|index| fleet.report(address(index), Membership::Up));
+        subscribe(&mut fleet);
+        let [_, second] = find_route(&mut fleet);
+        // That's several times what this broker's link carries.
+        fleet.brokers[second].server.is_slow.set(true);
+        for _ in 0..200 {
+            let event = publish(&"x".repeat(100_000), false);
+            fleet.request(event, 2 * TICK).unwrap();
+        }
+        fleet.run(20_000);
+        assert_eq!(fleet.delivered.len(), 201);
+        assert!(fleet.brokers[second].received(PUBLISH_SPARE) < 100);
+        assert_eq!(total(&fleet, PUBLISH_SPARE) == 201, brokers == 3);
+    }
+}
+
+#[test]
+fn spares_still_go_to_a_broker_that_is_only_slow_for_a_moment() {
+    let mut fleet = Fleet::new(2, None);
+    subscribe(&mut fleet);
+    let [_, second] = find_route(&mut fleet);
+    fleet.brokers[second].set_frozen(true);
+    for event in &numbers(100)[1..] {
+        fleet.begin(publish(event, false));
+        fleet.run(TICK);
+    }
+    fleet.brokers[second].set_frozen(false);
+    fleet.settle();
+    assert_eq!(total(&fleet, PUBLISH_SPARE), 100);
+}
+
+#[test]
+fn awaited_events_stop_going_to_a_stalled_broker_at_once_if_there_are_stock_subscribers() {
+    let mut fleet = Fleet::new(2, None);
+    // Like a stock subscriber, this one only listens to the originals.
+    for broker in &fleet.brokers {
+        broker.reject(SUBSCRIBE_BOTH, FORBIDDEN);
+    }
+    subscribe(&mut fleet);
+    let [first, _] = find_route(&mut fleet);
+    fleet.brokers[first].set_frozen(true);
+    for event in &numbers(50)[1..] {
+        fleet.request(publish(event, false), 500).unwrap();
+    }
+    fleet.run(1000);
+    assert_eq!(fleet.delivered.len(), 49);
 }
 
 #[test]
