@@ -22,7 +22,8 @@ const MAX_ESTIMATE_GROWTH = 1.1;
 const totalCallbackMs = { events: 0, notifications: 0 };
 
 /**
- * Decides how many batches of events, or of notifications such as replies and completions, to handle per event loop turn.
+ * Decides how many batches of events, or of notifications such as replies and completions, to
+ * handle per event loop turn.
  *
  * One batch per turn keeps a burst from stalling timers and sockets. But if other work makes each
  * turn long, that rate is so low that the process would never catch up. So while there's a backlog,

@@ -276,8 +276,8 @@ impl Router {
     }
 
     /// Limits the wait for a destroyed sender's messages to `write_timeout`, unless a broker is only
-    /// paused. Call this repeatedly until it returns true, meaning that every message up to `seq` was
-    /// confirmed or has failed.
+    /// paused. Call this repeatedly until it returns true, meaning that every message up to `seq`
+    /// was confirmed or has failed.
     pub(crate) fn close_sender(&mut self, sender: u32, seq: u64, now: Time) -> bool {
         let is_from_sender = |message: &Message| message.sender == sender && message.seq <= seq;
         let is_busy = self.has_outstanding(is_from_sender);
