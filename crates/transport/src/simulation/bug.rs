@@ -14,8 +14,8 @@ pub(super) enum Bug {
     MissesDeletions,
     /// Senders never check whether a queue has a reader.
     IgnoresStalls,
-    /// A channel moves to another broker at the slightest lag.
-    MovesLaggingChannels,
+    /// Subscribers handle each batch of events backward.
+    ReversesEvents,
     /// The Redis model replaces the first string with the second in every script.
     Script(&'static str, &'static str),
     /// Services drop the calls that their handlers make.

@@ -186,14 +186,13 @@ fn detects_a_scheduled_job_duplicated_by_a_clean_restart() {
 
 #[test]
 #[ignore = "slow: run `npm run test:simulation -- --planted`"]
-fn detects_events_reordered_by_a_slow_broker() {
-    let slowdown = |broker| (Fault::SlowBroker(broker, seconds(2)), seconds(1));
+fn detects_reordered_events() {
     let scenario = Scenario {
         has_event_stream: true,
-        faults: BROKERS.map(slowdown).into(),
+        faults: vec![(Fault::BlockEventLoop(seconds(2)), seconds(1))],
         ..Scenario::recommended(1)
     };
-    expect_violation(scenario, Bug::MovesLaggingChannels, "was overtaken");
+    expect_violation(scenario, Bug::ReversesEvents, "was overtaken");
 }
 
 #[test]

@@ -219,7 +219,6 @@ impl Process {
             Some(Bug::IgnoresStalls) => settings.routing.stalled_after = seconds(3600),
             Some(Bug::MissesDeletions) => settings.routing.slow_poll_interval = seconds(3600),
             Some(Bug::NeverSearches) => settings.routing.search_ahead = seconds(3600),
-            Some(Bug::MovesLaggingChannels) => settings.routing.slow_after = ms(10),
             _ => {}
         }
         let has_notifications = Arc::new(Notify::new());
