@@ -173,10 +173,11 @@ for (const [brokers, which] of [
                     await broker.start();
                     await world.used(broker);
                     if (!world.isControl) {
+                        // The broker has no disk, so the next round would lose whatever is left.
                         await world.expectAtMost(
                             'the backlog clears',
                             () => world.lost,
-                            6 * (round + 1),
+                            method === 'kill' ? 6 * (round + 1) : 0,
                         );
                     }
                 }
