@@ -845,6 +845,7 @@ module.exports.flushDebugLog = nativeBinding.flushDebugLog
 module.exports.HandlerOutcome = nativeBinding.HandlerOutcome
 module.exports.IS_DEBUG_BUILD = nativeBinding.IS_DEBUG_BUILD
 module.exports.logCodes = nativeBinding.logCodes
+module.exports.readPasswordFile = nativeBinding.readPasswordFile
 module.exports.Tracking = nativeBinding.Tracking
 module.exports.VERSION = nativeBinding.VERSION
 module.exports.writeDebugLine = nativeBinding.writeDebugLine

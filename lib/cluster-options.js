@@ -3,7 +3,7 @@
 // Implements `clusterOptions()`, which configures a manager from environment variables.
 
 const { parseEntry, readBrokerList } = require('./discovery/broker-entry.js');
-const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS, MANAGER_CHECKS, VARIABLES } = require('./options.js');
+const { MANAGER_CHECKS, VARIABLES } = require('./options.js');
 const { mismatch, readFlag } = require('./util/validate.js');
 const { withErrorCode } = require('./util/codes.js');
 
@@ -37,15 +37,20 @@ function createClusterOptions(ClusterManager) {
         }
         const brokers = readRedisCluster(env);
         // With a managed Redis, anyone who sent us a heartbeat could receive the credentials,
-        // possibly in plain text. So we only listen for heartbeats if the caller passes a port.
+        // possibly in plain text. So the list can only mean "just these brokers".
         const isManaged =
             options.credentials ||
             brokers.some(entry => parseEntry(entry, 'REDIS_CLUSTER').usesTls);
-        // Any other list may just be a fallback for a fleet that sends heartbeats, so we listen
-        // too, unless DISABLE_CLUSTER_MANAGER is on.
-        const defaultPort = isManaged ? undefined : DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.port;
-        const port = isDisabled ? undefined : (options.port ?? defaultPort);
+        const port = isDisabled ? undefined : options.port;
 
+        // Any other list may also be a leftover, in a fleet that sends heartbeats.
+        if (!isDisabled && !isManaged && port === undefined) {
+            throw variableError(
+                'DISABLE_CLUSTER_MANAGER',
+                'must be set along with REDIS_CLUSTER. Set DISABLE_CLUSTER_MANAGER=1 to use only ' +
+                    'that list, or DISABLE_CLUSTER_MANAGER=0 to use only heartbeats',
+            );
+        }
         return { clusterManagers: [new ClusterManager({ ...options, brokers, port })] };
     };
 }

@@ -29,9 +29,8 @@ const UNSTARTED_WARNING =
     ' Call start() on your service or client first';
 
 const UNSIGNED_ADVICE =
-    'Anyone who can reach the UDP port can pose as a broker, get your Redis password and run code' +
-    ' in rpc clients. Set IMQ_FLEET_KEY_FILE before you create the manager, or accept the risk' +
-    " with `signatures: 'off'`";
+    'Any host on this segment or your private network can pose as a broker, get your Redis' +
+    ' password and run code in rpc clients. Set IMQ_FLEET_KEY_FILE before you create the manager';
 
 /**
  * Schedules a warning that no queue is using the manager.
@@ -94,6 +93,31 @@ function warnIfUnsigned(endpoint, discovery, { isUnsignedByDefault, passive }, l
 }
 
 /**
+ * Warns if a broker that has just joined or restarted is from another fleet than the rest.
+ *
+ * @param {string} endpoint
+ * @param {import('./discovery/index.js').Discovery | undefined} discovery
+ * @param {Settings} settings
+ * @param {ThrottledLogger} logger
+ */
+function warnIfSeveralFleets(endpoint, discovery, { names, passive }, logger) {
+    const known = discovery?.heartbeats?.known;
+    const broker = known?.get(endpoint);
+    // Until we've warned, all the others have the same name, so any one of them will do.
+    const [first, second] = known?.values() ?? [];
+    const other = first === broker ? second : first;
+
+    if (names.length === 0 && !passive && broker && other && broker.name !== other.name) {
+        logger.once(
+            'warn',
+            'severalFleets',
+            `using brokers of two fleets: ${other.endpoint} (${other.name}) and ${endpoint} ` +
+                `(${broker.name}). Set the "name" option to the fleets that you mean to use`,
+        );
+    }
+}
+
+/**
  * Warns about manager options that were passed to a queue instead.
  *
  * @param {{ name: string, options: Record<string, any> }} imq
@@ -121,6 +145,7 @@ function checkMisplacedOptions({ name, options }, settings, logger) {
 
 module.exports = {
     checkMisplacedOptions,
+    warnIfSeveralFleets,
     warnIfUnsigned,
     warnIfUnstarted,
     warnIfUnused,

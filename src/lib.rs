@@ -36,6 +36,13 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 #[napi]
 pub const IS_DEBUG_BUILD: bool = cfg!(debug_assertions);
 
+/// Reads a password file, as the sidecar does.
+#[napi(catch_unwind)]
+pub fn read_password_file(path: String) -> napi::Result<String> {
+    let password = imqueue_redis::Password::File(path.into());
+    password.read().map_err(error::failed)
+}
+
 /// Returns every code that the addon can log. A test checks these against `lib/util/codes.js`.
 #[napi(catch_unwind)]
 pub fn log_codes() -> Vec<&'static str> {

@@ -71,6 +71,8 @@ pub struct ListenerOptions {
     pub key_file: Option<String>,
     /// `off`, `warn` or `require`.
     pub signatures: String,
+    /// Whether `signatures` is only `off` because there are no keys.
+    pub is_unsigned_by_default: bool,
 }
 
 /// Tracks the fleet until `close` is called.
@@ -93,6 +95,17 @@ impl Listener {
     #[napi(constructor, catch_unwind)]
     pub fn new(environment: &Environment, options: ListenerOptions) -> Result<Self> {
         let from_ms = |ms| Duration::from_secs_f64(ms / 1000.0);
+        let signatures = match Signatures::parse(&options.signatures) {
+            Some(Signatures::Off) if options.is_unsigned_by_default => Signatures::NoKeys,
+            Some(signatures) => signatures,
+            None => {
+                return Err(unknown(
+                    "signatures",
+                    &options.signatures,
+                    "off, warn or require",
+                ));
+            }
+        };
         let options = udp::ListenerOptions {
             port: options.port,
             address: options.address.parse().map_err(invalid)?,
@@ -103,9 +116,7 @@ impl Listener {
                 alive_check: options.correction.map(from_ms),
                 max_brokers: options.max_brokers as usize,
                 names: options.names.into_iter().map(Into::into).collect(),
-                signatures: Signatures::parse(&options.signatures).ok_or_else(|| {
-                    unknown("signatures", &options.signatures, "off, warn or require")
-                })?,
+                signatures,
             },
         };
         let native = udp::Listener::start(options, environment.waker()).map_err(failed)?;

@@ -53,6 +53,7 @@ describe('the production example', () => {
         const child = spawn(process.execPath, [join(directory, file)], {
             env: {
                 ...process.env,
+                DISABLE_CLUSTER_MANAGER: '1',
                 REDIS_CLUSTER: fleet.brokers.map(({ address }) => address).join(),
                 IMQ_SHUTDOWN_TIMEOUT: SHUTDOWN_TIMEOUT_MS,
                 ...env,

@@ -1,12 +1,9 @@
 import { createInterface } from 'node:readline';
-import { RustUDPClusterManager } from 'imqueue-udp-cluster';
+import { clusterOptions } from 'imqueue-udp-cluster';
 import { serveProbes } from 'imqueue-udp-cluster/probes';
 import { OrdersClient } from './orders.js';
 
-const manager = new RustUDPClusterManager({
-    brokers: process.env.REDIS_CLUSTER?.split(/\s*,\s*/),
-    atLeastOnce: true,
-});
+const [manager] = clusterOptions({ atLeastOnce: true }).clusterManagers;
 const client = new OrdersClient({
     clusterManagers: [manager],
     password: process.env.REDIS_PASSWORD ?? '',

@@ -1,13 +1,12 @@
-import { RustUDPClusterManager } from 'imqueue-udp-cluster';
+import { clusterOptions } from 'imqueue-udp-cluster';
 import { serveProbes } from 'imqueue-udp-cluster/probes';
 import { Orders } from './orders.js';
 
-const manager = new RustUDPClusterManager({
-    brokers: process.env.REDIS_CLUSTER?.split(/\s*,\s*/),
+const [manager] = clusterOptions({
     atLeastOnce: true,
     concurrency: 50,
     skipLateCalls: true,
-});
+}).clusterManagers;
 const options = {
     clusterManagers: [manager],
     password: process.env.REDIS_PASSWORD ?? '',

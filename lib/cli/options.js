@@ -1,9 +1,9 @@
 'use strict';
 
-const { readFileSync } = require('node:fs');
 const { InvalidArgumentError } = require('commander');
 
 const { checkEntries, parseEntry, readBrokerList } = require('../discovery/broker-entry.js');
+const { loadBinding } = require('../native/load.js');
 const { readVariables } = require('../transport/tls.js');
 const { readEndpoint, readFlag } = require('../util/validate.js');
 
@@ -154,7 +154,7 @@ function listVariable(
 function readAccess({ passwordFile: file, tls, username }, env) {
     return {
         username: username ?? env.REDIS_USERNAME,
-        password: file === undefined ? env.REDIS_PASSWORD : read(file, '--password-file').trim(),
+        password: file === undefined ? env.REDIS_PASSWORD : readPassword(file),
         tls: readTls(tls, env),
     };
 }
@@ -168,11 +168,11 @@ function readTls(/** @type {boolean | undefined} */ isForced, /** @type {Variabl
     }
 }
 
-function read(/** @type {string} */ file, /** @type {string} */ label) {
+function readPassword(/** @type {string} */ file) {
     try {
-        return readFileSync(file, 'utf8');
+        return loadBinding().readPasswordFile(file);
     } catch (/** @type {any} */ error) {
-        throw new UsageError(`${label}: cannot read the file (${error.code})`);
+        throw new UsageError(`--password-file: ${error.message}`);
     }
 }
 

@@ -27,7 +27,7 @@ const REDIS_PORT = 6379;
 const HOST_NAME = /^(?![\d.]+$)[\w-]+(\.[\w-]+)*\.?$/;
 const URL_SCHEME = /^rediss?:\/\//i;
 const URL_PARTS =
-    /^(?<scheme>rediss?):\/\/(?:(?<userinfo>[^/?#]*)@)?(?<address>[^/?#@]*)(?:\/(?<database>\d*))?$/i;
+    /^(?<scheme>rediss?):\/\/(?:(?<userinfo>[^/?#\p{Cc}]*)@)?(?<address>[^/?#@]*)(?:\/(?<database>\d*))?$/iu;
 
 const ANY_FORM =
     "'host:port' (IPv6 in brackets), 'dns+name:port', or a URL with redis:// or rediss://";
@@ -49,6 +49,19 @@ function parseEntry(entry, label) {
         return parseObject(entry, label);
     }
     return URL_SCHEME.test(entry) ? parseUrl(entry, label) : parseAddress(entry, label);
+}
+
+/** Explains an invalid entry that comes from another list syntax. */
+function likelyMistake(/** @type {string} */ text) {
+    if (/["'“”]/.test(text)) {
+        return '. Remove the quotes';
+    }
+    if (/(^|\s)#/.test(text)) {
+        return '. Remove the comment';
+    }
+    return /[;\s]/.test(text)
+        ? '. Separate entries with commas, not semicolons, spaces or line breaks'
+        : '';
 }
 
 /** @type {(entry: any, label: string) => Entry} */
@@ -74,7 +87,9 @@ function parseAddress(text, label) {
 
     if (!endpoint || !(HOST_NAME.test(endpoint.host) || (!isDns && isIP(endpoint.host)))) {
         // An "@" suggests that this is half of a URL, split at an unencoded comma in its password.
-        throw new RangeError(`${label} must be ${text.includes('@') ? URL_FORM : ANY_FORM}`);
+        const form = text.includes('@') ? URL_FORM : ANY_FORM;
+
+        throw new RangeError(`${label} must be ${form}${likelyMistake(text)}`);
     }
     return { ...endpoint, isDns, shown: text, usesTls: false };
 }
@@ -85,7 +100,7 @@ function parseUrl(text, label) {
     const endpoint = validate.readEndpoint(address, REDIS_PORT);
 
     if (!endpoint || !(HOST_NAME.test(endpoint.host) || isIP(endpoint.host))) {
-        throw new RangeError(`${label} must be ${URL_FORM}`);
+        throw new RangeError(`${label} must be ${URL_FORM}${likelyMistake(text)}`);
     }
     if (Number(database) > 0) {
         throw new RangeError(
@@ -145,7 +160,8 @@ function checkEntries(texts, label) {
 }
 
 /**
- * Splits a comma-separated list into entries for the `brokers` option.
+ * Splits a comma-separated list into entries for the `brokers` option, skipping empty ones. The
+ * drain has its own parser, and __test__/support/fixtures/broker-lists.json keeps the two alike.
  *
  * @param {string} text
  * @param {string} label - where the list came from, for error messages
@@ -153,12 +169,10 @@ function checkEntries(texts, label) {
  * @throws {RangeError} if an entry is invalid. The message gives its 1-based position
  */
 function readBrokerList(text, label) {
-    const texts = text
-        .replace(/[\s,]+$/, '')
-        .split(',')
-        .map(entry => entry.trim());
+    const parts = text.split(',').map(part => part.replace(/^[\s\u200b]+|[\s\u200b]+$/g, ''));
+    const texts = parts.filter(Boolean);
 
-    texts.forEach((entry, index) => parseEntry(entry, `entry ${index + 1} of ${label}`));
+    parts.forEach((part, index) => part && parseEntry(part, `entry ${index + 1} of ${label}`));
     checkEntries(texts, label);
     return texts;
 }

@@ -191,4 +191,4 @@ class LocalBroker {
     }
 }
 
-module.exports = { LocalBroker, LOOPBACK_BROADCAST };
+module.exports = { LocalBroker };

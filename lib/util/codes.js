@@ -57,6 +57,7 @@ const NATIVE_LOG_CODES = /** @type {const} */ ([
     'queueUnread',
     'receiveFailed',
     'relayFailed',
+    'remoteLoopback',
     'replay',
     'repliesBlocked',
     'requeueFailed',
@@ -65,6 +66,7 @@ const NATIVE_LOG_CODES = /** @type {const} */ ([
     'sweepRejected',
     'unknownKey',
     'unsigned',
+    'untrustedHeartbeat',
 ]);
 
 const LOG_CODES = /** @type {const} */ ([
@@ -85,6 +87,7 @@ const LOG_CODES = /** @type {const} */ ([
     'readyBeforeStart',
     'sendFailed',
     'settingIgnored',
+    'severalFleets',
     'signalIgnored',
     'signaturesOff',
     'tlsLoadFailed',

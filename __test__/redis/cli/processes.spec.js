@@ -63,6 +63,8 @@ scenario(
         const dev = await startDev(world);
         const addresses = dev.output.match(/(?<=Broker [12] is )\S+/g);
         const ports = addresses.map(address => Number(address.split(':')[1]));
+
+        expect(dev.output).toContain(`DISABLE_CLUSTER_MANAGER=1 REDIS_CLUSTER=${addresses}`);
         const [manager] = world.fleet.options.clusterManagers;
         const announced = count => waitFor(() => manager.servers.length === count, 30_000);
         const call = (...command) => callAs({ port: ports[1] }, {}, ...command);

@@ -14,6 +14,7 @@ it('a listener rejects an unknown signature mode instead of turning signatures o
     const options = {
         address: '127.255.255.255',
         correction: null,
+        isUnsignedByDefault: false,
         keyFile: null,
         maxBrokers: 1,
         names: [],

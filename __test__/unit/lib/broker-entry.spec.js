@@ -5,6 +5,7 @@ const fc = require('fast-check');
 
 const { parseEntry, readBrokerList } = require('../../../lib/discovery/broker-entry.js');
 const { readManagerOptions } = require('../../../lib/options.js');
+const { lists } = require('../../support/fixtures/broker-lists.json');
 
 /** Returns everything that a user could see in the error, if the action throws. */
 function errorOf(action) {
@@ -157,6 +158,31 @@ describe('broker list parsing', () => {
         expect(() => readManagerOptions({ brokers: ['cache:6379', 'rediss://cache'] })).toThrow(
             'option "brokers" lists cache:6379 twice, with different credentials or schemes',
         );
+    });
+});
+
+describe('a list that the drain reads the same way', () => {
+    function describeEntry(text) {
+        const { credentials, host, isDns, port, usesTls } = parseEntry(text, 'x');
+        const { password, username = 'default' } = credentials ?? {};
+
+        return [
+            isDns && 'all of',
+            host,
+            port,
+            usesTls && 'by TLS',
+            credentials && `as ${username} with "${password}"`,
+        ]
+            .filter(Boolean)
+            .join(' ');
+    }
+
+    it.each(lists.filter(row => row.brokers))('can be $text', ({ text, brokers }) => {
+        expect(readBrokerList(text, 'x').map(describeEntry)).toEqual(brokers);
+    });
+
+    it.each(lists.filter(row => row.entry))('cannot be $text', ({ text, entry, cause = '' }) => {
+        expect(() => readBrokerList(text, 'x')).toThrow(new RegExp(`^entry ${entry} .*${cause}`));
     });
 });
 

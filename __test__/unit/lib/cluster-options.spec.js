@@ -43,15 +43,11 @@ describe('clusterOptions', () => {
     );
 
     it.each([
-        [
-            'uses both heartbeats and REDIS_CLUSTER if DISABLE_CLUSTER_MANAGER is unset',
-            undefined,
-            ['a 1'],
-        ],
+        ['uses both heartbeats and REDIS_CLUSTER if only `port` is set', undefined, ['a 1']],
         ['listens and ignores REDIS_CLUSTER if DISABLE_CLUSTER_MANAGER is "off"', 'off', []],
     ])('%s', (_, value, list) => {
         const options = clusterOptions(
-            {},
+            { port: 63000 },
             { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'a:1' },
         );
 
@@ -98,15 +94,20 @@ describe('clusterOptions', () => {
         expect(fake.binding.listeners).toHaveLength(0);
     });
 
-    it.each([
-        ['REDIS_CLUSTER', { REDIS_CLUSTER: ' ' }, []],
-        [
-            'DISABLE_CLUSTER_MANAGER',
-            { DISABLE_CLUSTER_MANAGER: ' ', REDIS_CLUSTER: 'a:1' },
-            ['a 1'],
-        ],
-    ])('treats a blank %s as unset', (_, env, list) => {
-        expect(listOf(clusterOptions({}, env))).toEqual(list);
+    it('treats a blank REDIS_CLUSTER as unset', () => {
+        expect(listOf(clusterOptions({}, { REDIS_CLUSTER: ' ' }))).toEqual([]);
+    });
+
+    it.each([undefined, ' '])('asks what a list means if DISABLE_CLUSTER_MANAGER is %j', value => {
+        const env = { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'a:1' };
+
+        expect(() => clusterOptions({}, env)).toThrow(
+            expect.objectContaining({
+                code: 'ERR_DISABLE_CLUSTER_MANAGER',
+                message: expect.stringMatching(/MANAGER=1 to use only that list.*MANAGER=0/),
+            }),
+        );
+        expect(fake.binding.listeners).toHaveLength(0);
     });
 
     it.each([['a:1'], [['a:1']]])('rejects %j as its options', options => {
@@ -138,6 +139,7 @@ describe('clusterOptions', () => {
         ['a:1,b:2', ['a 1', 'b 2']],
         [' a:1 ,\n b:2 ', ['a 1', 'b 2']],
         ['a:1,', ['a 1']],
+        [',a:1,,b:2', ['a 1', 'b 2']],
         ['a:1,b:2, ,', ['a 1', 'b 2']],
         ['a:1,a:1', ['a 1']],
         ['10.0.0.1:65535', ['10.0.0.1 65535']],
@@ -161,8 +163,7 @@ describe('clusterOptions', () => {
         ['[10.0.0.1]:6379', 1],
         ['re dis:6379', 1],
         ['a:1;b:2', 1],
-        ['a:1,,b:2', 2],
-        [',a:1', 1],
+        ['a:1,,b', 3],
         ['10.0.0.256:1', 1],
         ['dns+:1', 1],
         ['dns+10.0.0.1:1', 1],

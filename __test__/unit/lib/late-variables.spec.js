@@ -46,7 +46,7 @@ it.each(
         ['a list that was blank', fromVariables(), LIST, { REDIS_CLUSTER: ' ' }],
         [
             'the switch that turns off heartbeats',
-            fromVariables(),
+            fromVariables({ port: 63000 }),
             { DISABLE_CLUSTER_MANAGER: '1' },
             LIST,
         ],
@@ -84,7 +84,7 @@ it.each([
 });
 
 it.each([
-    ['REDIS_CLUSTER', 'redis://:secret@10.0.0.1:6379', LIST],
+    ['REDIS_CLUSTER', 'redis://:secret@10.0.0.1:6379', { ...LIST, DISABLE_CLUSTER_MANAGER: '1' }],
     ['DISABLE_CLUSTER_MANAGER', '0', { ...LIST, DISABLE_CLUSTER_MANAGER: '1' }],
     ['DISABLE_CLUSTER_MANAGER', '1', { ...LIST, DISABLE_CLUSTER_MANAGER: '0' }],
 ])('only warns, once and without the value, if %s changes to %s', (name, value, early) => {

@@ -2,33 +2,23 @@
 //! contain passwords. Errors therefore identify an entry by its position.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 
-use imqueue_redis::{ConnectionAddr, InvalidUrl, REDIS_PORT, RedisUrl};
+use imqueue_redis::{ConnectionAddr, InvalidUrl, RedisUrl};
 
 use crate::address::host_and_port;
 use crate::drain::{Credentials, ListEntry};
+use crate::list;
 
 const EXPECTED: &str = "expected host:port, dns+name:port, redis://user:password@host:port or rediss://... \
                         Percent-encode the user and the password: a comma is %2C";
 
 /// Parses a comma-separated list, stopping at the first invalid entry.
 pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
-    let parts = Vec::from_iter(
-        list.split(',')
-            .map(str::trim)
-            .filter(|part| !part.is_empty()),
-    );
-    if parts.is_empty() {
+    let entries = list::parse(list, parse_entry)?;
+    if entries.is_empty() {
         return Err("expected a comma-separated list of brokers".into());
     }
-    let parse_part = |(index, part): (usize, &&str)| {
-        parse_entry(part).map_err(|problem| format!("entry {}: {problem}", index + 1))
-    };
-    let entries: Vec<_> = parts
-        .iter()
-        .enumerate()
-        .map(parse_part)
-        .collect::<Result<_, _>>()?;
     reject_conflicts(&entries)?;
     Ok(entries)
 }
@@ -59,11 +49,18 @@ fn reject_conflicts(entries: &[ListEntry]) -> Result<(), String> {
 
 /// Parses one entry. Errors never quote it, since it may contain a password.
 fn parse_entry(text: &str) -> Result<ListEntry, String> {
+    // The URL parser would skip tabs and line breaks, and join what's around them.
+    if text.contains(char::is_control) {
+        return Err(EXPECTED.into());
+    }
     if let Some(url) = as_redis_url(text) {
         return parse_url(&url);
     }
     let name = text.strip_prefix("dns+");
-    let (host, port) = host_and_port(name.unwrap_or(text), REDIS_PORT).or(Err(EXPECTED))?;
+    let (host, port) = parse_address(name.unwrap_or(text))?;
+    if name.is_some() && host.parse::<IpAddr>().is_ok() {
+        return Err(EXPECTED.into());
+    }
     Ok(ListEntry {
         host,
         port,
@@ -74,12 +71,18 @@ fn parse_entry(text: &str) -> Result<ListEntry, String> {
     })
 }
 
+fn parse_address(text: &str) -> Result<(String, u16), &'static str> {
+    let is_valid =
+        |(host, port): &(String, u16)| *port != 0 && !host.starts_with('.') && !host.contains("..");
+    host_and_port(text, 0).ok().filter(is_valid).ok_or(EXPECTED)
+}
+
 fn parse_url(text: &str) -> Result<ListEntry, String> {
     let url: RedisUrl = text.parse().map_err(|error| match error {
         InvalidUrl::Malformed => EXPECTED.into(),
         other => other.to_string(),
     })?;
-    let (host, port) = host_and_port(&url.addr.to_string(), REDIS_PORT).or(Err(EXPECTED))?;
+    let (host, port) = parse_address(&url.addr.to_string())?;
     let is_escape = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
         return Err(EXPECTED.into());
@@ -134,6 +137,26 @@ mod tests {
         ] {
             let entries = parse(&format!("first:1, {text},")).unwrap();
             assert_eq!(describe(&entries[1]), expected);
+        }
+    }
+
+    #[test]
+    fn reads_lists_as_the_manager_does() {
+        let fixture = include_str!("../../../__test__/support/fixtures/broker-lists.json");
+        let fixture: serde_json::Value = serde_json::from_str(fixture).unwrap();
+        for row in fixture["lists"].as_array().unwrap() {
+            let text = row["text"].as_str().unwrap();
+            match parse(text) {
+                Ok(entries) => {
+                    let brokers = Vec::from_iter(entries.iter().map(describe));
+                    assert_eq!(row["brokers"], serde_json::json!(brokers), "{text:?}");
+                }
+                Err(error) => {
+                    let cause = row["cause"].as_str().unwrap_or_default();
+                    let is_expected = error.starts_with(&format!("entry {}:", row["entry"]));
+                    assert!(is_expected && error.contains(cause), "{text:?}: {error}");
+                }
+            }
         }
     }
 

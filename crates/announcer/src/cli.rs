@@ -71,7 +71,7 @@ pub(crate) enum Command {
     /// Announce Redis to a list of hosts
     Unicast {
         /// Comma-separated host or host:port entries. A headless Service expands to all its pods
-        #[arg(long, env = TO, value_name = "HOSTS")]
+        #[arg(long, env = "IMQ_ANNOUNCER_TO", value_name = "HOSTS")]
         to: String,
         #[command(flatten)]
         sidecar: SidecarArgs,
@@ -134,7 +134,7 @@ pub(crate) struct DrainArgs {
     /// Comma-separated brokers to move the messages to: host:port, dns+name:port for all
     /// addresses of a name, or redis:// and rediss:// (TLS) with credentials for that broker
     /// alone [default: all announced brokers]
-    #[arg(long, env = TO, value_name = "BROKERS")]
+    #[arg(long, env = "IMQ_ANNOUNCER_DRAIN_TO", value_name = "BROKERS")]
     pub(crate) to: Option<String>,
 
     /// Give up after this long. In Kubernetes, keep it below terminationGracePeriodSeconds
@@ -232,7 +232,8 @@ pub(crate) struct FleetArgs {
     #[arg(long, env = "IMQ_FLEET_KEY_FILE", value_name = "PATH")]
     pub(crate) key_file: Option<PathBuf>,
 
-    /// Whether drain targets must sign their heartbeats [default: require with --key-file]
+    /// Whether drain targets must sign their heartbeats. `off` trusts everyone [default: require
+    /// with --key-file, or else only trust the local segment and private networks]
     #[arg(long, env = "IMQ_FLEET_SIGNATURES", value_parser = signatures, value_name = "off|warn|require")]
     pub(crate) signatures: Option<Signatures>,
 }
@@ -282,8 +283,6 @@ pub(crate) struct PodArgs {
     pub(crate) api_token_file: Option<PathBuf>,
 }
 
-const TO: &str = "IMQ_ANNOUNCER_TO";
-
 const EXAMPLES: &str = "\
 Examples:
   imq-announcer broadcast
@@ -302,11 +301,6 @@ impl Cli {
             .mut_args(prepare_variable)
             .mut_subcommands(|command| command.mut_args(prepare_variable));
         let default = env::var_os("IMQ_ANNOUNCER_COMMAND").filter(|command| !command.is_empty());
-        if default.as_ref().is_some_and(|command| command == "unicast") {
-            // The drain shares its sidecar's environment. In `unicast` mode, IMQ_ANNOUNCER_TO lists
-            // services rather than brokers, so the drain has to ignore it.
-            parser = parser.mut_subcommand("drain", |drain| drain.mut_arg("to", |to| to.env(None)));
-        }
         // Flags can come before the command, as they do in a container's entrypoint.
         let is_command = |arg: &OsString| parser.find_subcommand(arg).is_some();
         let position = (1..args.len())

@@ -8,6 +8,7 @@ mod address;
 mod broker_list;
 mod cli;
 mod drain;
+mod list;
 mod log;
 mod settings;
 mod sidecar;

@@ -12,10 +12,10 @@ use imqueue_udp::{Destination, KeyFile, ListenerOptions};
 use thiserror::Error;
 
 use crate::address::{destination, host_and_port};
-use crate::broker_list;
 use crate::cli::{Command, DrainArgs, FleetArgs, PodArgs, RedisArgs, SidecarArgs};
 use crate::drain::{Discovery, DrainOptions};
 use crate::sidecar::{Advertiser, Audience, SidecarOptions};
+use crate::{broker_list, list};
 
 pub(crate) enum Settings {
     Sidecar(Box<SidecarOptions>),
@@ -86,7 +86,8 @@ fn sidecar(args: SidecarArgs, audience: Audience) -> Result<SidecarOptions, Conf
 fn drain(args: DrainArgs) -> Result<DrainOptions, ConfigError> {
     let discovery = match args.to {
         Some(to) => Discovery::List(
-            broker_list::parse(&to).map_err(|error| invalid("--to (IMQ_ANNOUNCER_TO)", error))?,
+            broker_list::parse(&to)
+                .map_err(|error| invalid("--to (IMQ_ANNOUNCER_DRAIN_TO)", error))?,
         ),
         None => Discovery::Heartbeats(ListenerOptions {
             port: args.fleet.port,
@@ -126,7 +127,7 @@ fn signatures(fleet: &FleetArgs) -> Result<Signatures, ConfigError> {
                 "IMQ_FLEET_KEY_FILE",
                 format!("it is not set, but the unknown variable {name} is"),
             )),
-            None => Ok(Signatures::Off),
+            None => Ok(Signatures::NoKeys),
         },
         (None, Some(Signatures::Off)) => Ok(Signatures::Off),
         (None, Some(_)) => Err(invalid(
@@ -137,7 +138,7 @@ fn signatures(fleet: &FleetArgs) -> Result<Signatures, ConfigError> {
 }
 
 /// Looks for a variable that was probably meant to enable signatures. Ignoring the typo would leave
-/// the drain trusting anyone.
+/// the drain trusting unsigned brokers.
 fn misspelled_variable() -> Option<String> {
     std::env::vars_os()
         .filter(|(_, value)| !value.is_empty())
@@ -268,17 +269,8 @@ fn pod_options(args: PodArgs) -> Result<PodsOptions, ConfigError> {
 
 /// Parses the value of `unicast --to`.
 fn destinations(text: &str, port: u16) -> Result<Vec<Destination>, ConfigError> {
-    let hosts = text
-        .split(',')
-        .map(str::trim)
-        .filter(|host| !host.is_empty());
-    let destinations: Vec<_> = hosts
-        .zip(1..)
-        .map(|(host, number)| {
-            destination(host, port)
-                .map_err(|error| invalid("--to", format!("entry {number}: {error}")))
-        })
-        .collect::<Result<_, _>>()?;
+    let parse = |host: &str| destination(host, port).map_err(|error| error.to_string());
+    let destinations = list::parse(text, parse).map_err(|error| invalid("--to", error))?;
     if destinations.is_empty() {
         return Err(invalid("--to", "expected a comma-separated list of hosts"));
     }

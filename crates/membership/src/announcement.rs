@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::error::AnnouncementError;
 use crate::keys::Keys;
+use crate::trust::is_loopback_host;
 use crate::wire::{self, Datagram, DatagramKind, MAX_INTERVAL, Scheme};
 
 /// A broker's `up` and `down` datagrams, validated and ready to send.
@@ -25,6 +26,7 @@ use crate::wire::{self, Datagram, DatagramKind, MAX_INTERVAL, Scheme};
 /// ```
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Announcement {
+    is_loopback: bool,
     interval: Duration,
     scheme: Option<Scheme>,
     up: Box<[u8]>,
@@ -77,6 +79,7 @@ impl Announcement {
             datagram.to_string().into_bytes().into_boxed_slice()
         };
         Ok(Self {
+            is_loopback: is_loopback_host(&host),
             interval,
             scheme,
             up: compose(DatagramKind::Up),
@@ -117,6 +120,11 @@ impl Announcement {
         }
         keys.sign(&mut bytes, time);
         bytes
+    }
+
+    /// Whether the broker's address only reaches it from its own host.
+    pub fn is_loopback(&self) -> bool {
+        self.is_loopback
     }
 
     /// Returns the time between heartbeats.

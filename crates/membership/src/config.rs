@@ -25,9 +25,11 @@ pub struct FleetConfig {
 /// How a fleet handles announcements that fail authentication.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Signatures {
-    /// Don't check signatures.
+    /// There are no keys, so only trust the local segment and private networks (rule 13).
+    NoKeys,
+    /// Trust everyone.
     Off,
-    /// Count the failure, but accept the announcement.
+    /// Count the failure, and then treat the announcement as if there were no keys.
     Warn,
     /// Count the failure and ignore the announcement.
     Require,
@@ -51,7 +53,7 @@ impl Default for FleetConfig {
             alive_check: Some(Duration::from_secs(5)),
             max_brokers: 1024,
             names: Vec::new(),
-            signatures: Signatures::Off,
+            signatures: Signatures::NoKeys,
         }
     }
 }

@@ -18,8 +18,8 @@ pub struct FleetCounters {
     pub rejected: [u64; ParseError::COUNT],
     /// Ignored datagrams, indexed by `IgnoreReason as usize`.
     pub ignored: [u64; IgnoreReason::COUNT],
-    /// Datagrams that failed authentication, indexed by [`AuthError::index`]. They're still
-    /// accepted under [`Signatures::Warn`](crate::Signatures::Warn).
+    /// Datagrams that failed authentication, indexed by [`AuthError::index`]. They can still
+    /// be accepted under [`Signatures::Warn`](crate::Signatures::Warn).
     pub unauthenticated: [u64; AuthError::COUNT],
     /// Brokers added.
     pub added: u64,

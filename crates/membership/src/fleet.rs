@@ -2,7 +2,6 @@
 //! `docs/protocol.md`.
 
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +11,7 @@ use crate::event::{Event, RemovalReason};
 use crate::keys::{AuthError, Keys, Signature};
 use crate::outcome::{IgnoreReason, Outcome};
 use crate::server::{LastUp, Server};
+use crate::trust::{Claim, Origin};
 use crate::wire::{self, Datagram, DatagramKind};
 
 use self::endpoints::{Endpoints, Heartbeat};
@@ -84,22 +84,23 @@ impl Fleet {
         self.replay_guard.set_unix_millis(now, unix_millis);
     }
 
-    /// Parses a datagram that arrived from `source` at `now`, and applies the fleet rules.
+    /// Parses a datagram that arrived from `origin` at `now`, and applies the fleet rules.
     /// Deadlines aren't checked until [`handle_timeout`](Self::handle_timeout).
     pub fn handle_datagram(
         &mut self,
         now: Instant,
         bytes: &[u8],
-        source: SocketAddr,
+        origin: impl Into<Origin>,
         events: &mut Vec<Event>,
     ) -> Outcome {
+        let (bytes, origin) = (wire::trim_end(bytes), &origin.into());
         self.auth_error = None;
-        let outcome = if self.endpoints.renew_if_repeat(now, bytes, source) {
+        let outcome = if self.endpoints.renew_if_repeat(now, bytes, origin) {
             self.counters.ups += 1;
             Outcome::Repeated
         } else {
             match Datagram::parse(bytes) {
-                Ok(datagram) => self.verify_and_handle(&datagram, now, bytes, source, events),
+                Ok(datagram) => self.verify_and_handle(&datagram, now, bytes, origin, events),
                 Err(error) => Outcome::Rejected(error),
             }
         };
@@ -108,7 +109,7 @@ impl Fleet {
     }
 
     /// Returns why the last datagram failed authentication, if it did. Under [`Signatures::Warn`],
-    /// it was accepted anyway.
+    /// it may have been accepted anyway.
     pub fn auth_error(&self) -> Option<AuthError> {
         self.auth_error
     }
@@ -161,24 +162,35 @@ impl Fleet {
         datagram: &Datagram<'_>,
         now: Instant,
         bytes: &[u8],
-        source: SocketAddr,
+        origin: &Origin,
         events: &mut Vec<Event>,
     ) -> Outcome {
         self.counters.count_kind(datagram.kind);
         let mut last_up = LastUp {
             at: now,
-            source,
+            source: origin.source,
             key: None,
         };
         let mut heartbeat = Heartbeat {
             at: now,
             interval: datagram.interval,
             expires_at: None,
+            claim: Claim::new(&datagram.host),
             bytes: Some(bytes),
         };
-        if self.config.signatures != Signatures::Off {
+        // Rule 14. It comes first, or another host's signature could make that of our own broker at
+        // the same address look like a replay.
+        if let Some(reason) = heartbeat.claim.objection(origin) {
+            return self.ignore(datagram, reason);
+        }
+        heartbeat.claim.needs_trust = self.config.signatures != Signatures::Off;
+        if matches!(
+            self.config.signatures,
+            Signatures::Warn | Signatures::Require
+        ) {
             match self.verify(datagram, now, bytes) {
                 Ok((signature, expires_at)) => {
+                    heartbeat.claim.needs_trust = false;
                     heartbeat.expires_at = Some(expires_at);
                     if self.config.signatures == Signatures::Require {
                         last_up.key = Some(signature.key);
@@ -195,7 +207,19 @@ impl Fleet {
                 }
             }
         }
-        self.handle(datagram, last_up, heartbeat, events)
+        // Rule 13.
+        match heartbeat.claim.objection(origin) {
+            Some(reason) => self.ignore(datagram, reason),
+            None => self.handle(datagram, last_up, heartbeat, events),
+        }
+    }
+
+    /// Blames the fleet name if it's excluded too, since fixing `reason` wouldn't help then.
+    fn ignore(&self, datagram: &Datagram<'_>, reason: IgnoreReason) -> Outcome {
+        Outcome::Ignored(match self.config.accepts(&datagram.name) {
+            true => reason,
+            false => IgnoreReason::Name,
+        })
     }
 
     /// Verifies the signature and checks for replays. Returns the signature and its expiry.
@@ -205,7 +229,7 @@ impl Fleet {
         now: Instant,
         bytes: &'a [u8],
     ) -> Result<(Signature<'a>, Instant), AuthError> {
-        let signature = Signature::parse(wire::trim_end(bytes)).ok_or(AuthError::Unsigned)?;
+        let signature = Signature::parse(bytes).ok_or(AuthError::Unsigned)?;
         self.keys.verify(&signature)?;
         let address = datagram.address();
         let owner = self.endpoints.owner(&address);

@@ -11,6 +11,7 @@
 //!
 //! ```
 //! use imqueue_membership::{Event, Fleet, FleetConfig};
+//! use std::net::SocketAddr;
 //! use std::time::{Duration, Instant};
 //!
 //! let mut fleet = Fleet::new(FleetConfig::default());
@@ -18,7 +19,8 @@
 //! let now = Instant::now();
 //!
 //! let up = b"imq-broker\tid-1\tup\t10.0.4.12:6379\t1";
-//! fleet.handle_datagram(now, up, "10.0.4.12:49152".parse()?, &mut events);
+//! let source: SocketAddr = "10.0.4.12:49152".parse()?;
+//! fleet.handle_datagram(now, up, source, &mut events);
 //! assert!(matches!(&events[..], [Event::Added(server)] if server.port == 6379));
 //!
 //! // With no more heartbeats, the broker times out after its interval + 5 s + 1 ms.
@@ -43,6 +45,7 @@ mod keys;
 mod outcome;
 mod server;
 mod throttle;
+mod trust;
 mod wire;
 
 pub use announcement::Announcement;
@@ -56,4 +59,5 @@ pub use keys::{AuthError, KeyError, KeyId, Keys};
 pub use outcome::{IgnoreReason, Outcome};
 pub use server::Server;
 pub use throttle::Throttle;
-pub use wire::{Datagram, DatagramKind, MAX_INTERVAL, Scheme, join_host_port};
+pub use trust::{Origin, is_loopback_host};
+pub use wire::{Datagram, DatagramKind, MAX_INTERVAL, Scheme, join_host_port, trim_end};

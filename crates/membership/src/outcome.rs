@@ -32,15 +32,26 @@ pub enum IgnoreReason {
     /// A `down` came from a broker that doesn't own the endpoint, or an `up` arrived just after its
     /// broker's `down`.
     Late,
+    /// Another host announced a loopback address, which would mean a different Redis here.
+    Loopback,
     /// The listener doesn't accept this fleet name.
     Name,
     /// A broker announced a new endpoint while it still owns another one.
     OtherAddress,
+    /// The announcement has no valid signature, and an outsider could have sent it.
+    Untrusted,
 }
 
 impl IgnoreReason {
     /// All variants, in counter order.
-    pub const ALL: [Self; 4] = [Self::FleetFull, Self::Late, Self::Name, Self::OtherAddress];
+    pub const ALL: [Self; 6] = [
+        Self::FleetFull,
+        Self::Late,
+        Self::Loopback,
+        Self::Name,
+        Self::OtherAddress,
+        Self::Untrusted,
+    ];
 
     /// The number of variants.
     pub const COUNT: usize = Self::ALL.len();
@@ -50,8 +61,10 @@ impl IgnoreReason {
         match self {
             Self::FleetFull => "fleetFull",
             Self::Late => "late",
+            Self::Loopback => "loopback",
             Self::Name => "name",
             Self::OtherAddress => "otherAddress",
+            Self::Untrusted => "untrusted",
         }
     }
 }

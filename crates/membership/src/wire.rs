@@ -197,7 +197,7 @@ pub(crate) fn is_label(text: &str, max_len: usize) -> bool {
 }
 
 /// Strips the trailing NULs and line endings that some senders add.
-pub(crate) fn trim_end(mut bytes: &[u8]) -> &[u8] {
+pub fn trim_end(mut bytes: &[u8]) -> &[u8] {
     while let [rest @ .., b'\0' | b'\n' | b'\r'] = bytes {
         bytes = rest;
     }

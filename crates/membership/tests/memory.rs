@@ -2,6 +2,7 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use imqueue_membership::{Fleet, FleetConfig};
@@ -52,7 +53,7 @@ fn memory_stays_bounded_under_forged_announcements() {
     };
     let mut fleet = Fleet::new(config);
     let before = HELD.get();
-    let source = "127.0.0.1:1".parse().unwrap();
+    let source: SocketAddr = "127.0.0.1:1".parse().unwrap();
     let mut random = 1_u64;
     for turn in 0..10_000_u64 {
         // Use xorshift so that every run sees the same sequence.

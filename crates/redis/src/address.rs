@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::{fmt, fs, io};
 
+use imqueue_common::{secret_ambiguity, secret_lines};
 use thiserror::Error;
 
 use crate::tls::TlsOptions;
@@ -87,16 +88,32 @@ impl fmt::Debug for Password {
 }
 
 impl Password {
-    /// Returns the password, stripping any trailing newlines from a file.
+    /// Returns the password. Errors leave out a file's path, which could be a misplaced password.
     pub fn read(&self) -> io::Result<String> {
         match self {
             Self::Text(text) => Ok(text.clone()),
-            Self::File(path) => match fs::read_to_string(path) {
-                Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
-                // Leave out the path, which could be a misplaced password.
-                Err(error) => Err(io::Error::other(format!("the password file: {error}"))),
-            },
+            Self::File(path) => fs::read(path)
+                .and_then(|bytes| only_line(&bytes).map_err(io::Error::other))
+                .map_err(|error| io::Error::other(format!("the password file: {error}"))),
         }
+    }
+}
+
+/// Returns the one line of a password file. It has no comments, since a password can start with `#`.
+fn only_line(bytes: &[u8]) -> Result<String, String> {
+    let lines = secret_lines(bytes).into_iter().zip(1..);
+    let mut lines = lines.filter(|(line, _)| !line.is_empty());
+    let (password, number) = lines.next().unwrap_or_default();
+    if let Some(cause) = secret_ambiguity(&password) {
+        return Err(format!(
+            "line {number} {cause}. If the password is right, pass it in a variable instead"
+        ));
+    }
+    match lines.next() {
+        Some((_, other)) => Err(format!(
+            "lines {number} and {other} both have text. It must only hold the password, with no comments"
+        )),
+        None => Ok(password),
     }
 }
 
@@ -192,6 +209,23 @@ mod tests {
             "fd00::1",
         ] {
             assert!(text.parse::<RedisUrl>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn reads_a_password_however_its_file_was_saved() {
+        for text in ["#p w\"", "\u{feff}#p w\" \r\n", "\n #p w\"\r\r"] {
+            assert_eq!(only_line(text.as_bytes()).unwrap(), "#p w\"");
+        }
+        assert_eq!(only_line(b"\xff\xfep\0w\0\r\0\n\0").unwrap(), "pw");
+        for (text, cause) in [
+            ("\"hunter2\" \r\n", "line 1 has quotes"),
+            ("\nhunter2 # old", "line 2 has a comment"),
+            ("# Redis\nhunter2", "lines 1 and 2"),
+            ("h\0u\0n\0", "line 1 is not text"),
+        ] {
+            let error = only_line(text.as_bytes()).unwrap_err();
+            assert!(error.contains(cause) && !error.contains("hun"), "{error}");
         }
     }
 

@@ -1,5 +1,5 @@
-//! This host's network interfaces, used to tell which network a datagram belongs to and whether it
-//! was a unicast.
+//! This host's network interfaces, used to tell which network a datagram belongs to, who sent
+//! it, and whether it was a unicast.
 
 use std::collections::HashSet;
 use std::io;
@@ -57,6 +57,8 @@ pub(crate) struct Interfaces {
     /// The same addresses as a set, since there can be thousands and we check them for every
     /// datagram.
     own: HashSet<Ipv4Addr>,
+    /// The loopback interface's index.
+    loopback: Option<u32>,
 }
 
 /// The network for a directed broadcast address, and the interfaces connected to it.
@@ -72,11 +74,57 @@ pub(crate) struct Network {
 }
 
 impl Interfaces {
+    fn new(list: Vec<InterfaceAddress>) -> Self {
+        let loopback = list
+            .iter()
+            .find(|interface| interface.address.is_loopback());
+        Self {
+            own: list.iter().map(|interface| interface.address).collect(),
+            loopback: loopback.and_then(|interface| interface.index),
+            list,
+        }
+    }
+
     /// Reloads the list, keeping the previous one on failure.
     pub(crate) fn refresh(&mut self) {
         if let Ok(list) = imp::list() {
-            self.own = list.iter().map(|interface| interface.address).collect();
-            self.list = list;
+            *self = Self::new(list);
+        }
+    }
+
+    /// Whether a datagram arrived on the loopback interface. We assume so if the OS doesn't say.
+    pub(crate) fn is_over_loopback(&self, arrival: &Arrival) -> bool {
+        arrival.interface.is_none() || arrival.interface == self.loopback
+    }
+
+    /// Whether a datagram was broadcast on a network that this host is on.
+    pub(crate) fn is_broadcast(&self, arrival: &Arrival) -> bool {
+        match (arrival.destination, arrival.source.ip()) {
+            (Some(IpAddr::V4(Ipv4Addr::BROADCAST)), _) => true,
+            (Some(IpAddr::V4(LOOPBACK_GROUP | LOOPBACK_BROADCAST)), _) => {
+                self.is_over_loopback(arrival)
+            }
+            // Routers don't forward link-local multicasts either.
+            (Some(IpAddr::V4(to)), _) if to.is_multicast() => matches!(to.octets(), [224, 0, 0, _]),
+            (Some(IpAddr::V6(to)), _) => to.segments()[0] == 0xff02,
+            // A router can forward a directed broadcast, so the sender must be on that network too.
+            (Some(IpAddr::V4(to)), IpAddr::V4(from)) if !self.own.contains(&to) => {
+                self.list.iter().any(|interface| {
+                    interface.broadcast() == to
+                        && interface.contains(from)
+                        && (arrival.interface.is_none() || arrival.interface == interface.index)
+                })
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether this host sent a datagram.
+    pub(crate) fn is_from_this_host(&self, arrival: &Arrival) -> bool {
+        match arrival.source.ip() {
+            IpAddr::V4(from) => from.is_loopback() || self.own.contains(&from),
+            // We don't list IPv6 addresses, but a host sends to each of its own from that address.
+            from @ IpAddr::V6(_) => from.is_loopback() || arrival.destination == Some(from),
         }
     }
 
@@ -129,10 +177,7 @@ impl Network {
             longest.is_some() && interface.matches(self.address) == longest
         };
         let found: Vec<_> = list.iter().filter(is_found).cloned().collect();
-        let loopback = list
-            .iter()
-            .find(|interface| interface.address.is_loopback());
-        self.loopback = loopback.and_then(|interface| interface.index);
+        self.loopback = interfaces.loopback;
         let describe = |interface: &InterfaceAddress| {
             format!("{} ({})", interface.broadcast(), interface.name)
         };
@@ -167,8 +212,7 @@ impl Network {
     /// Whether a datagram arrived on this network.
     ///
     /// Two kinds of loopback traffic also count: datagrams that this host sent to its own address
-    /// on the network, and copies relayed by another process. There's no way to tell where a copy
-    /// originally arrived.
+    /// on the network, and those that it broadcast over loopback.
     ///
     /// If the OS doesn't report the interface, we check the sender's address instead.
     pub(crate) fn accepts(&self, arrival: &Arrival) -> bool {
@@ -228,10 +272,7 @@ impl Interfaces {
             interface("eth1", 3, [10, 9, 0, 7], [255, 0, 0, 0], true),
             interface("tun0", 4, [192, 168, 0, 7], [0, 0, 0, 0], false),
         ];
-        Self {
-            own: list.iter().map(|interface| interface.address).collect(),
-            list,
-        }
+        Self::new(list)
     }
 }
 
@@ -267,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts_relayed_copies_only_over_loopback() {
+    fn accepts_loopback_broadcasts_only_over_loopback() {
         assert!(accepts([127, 255, 255, 255], Some(1)));
         // Some systems let datagrams for this address in from the network.
         assert!(!accepts([127, 255, 255, 255], Some(3)));
@@ -309,6 +350,32 @@ mod tests {
             "ff02::1",
         ] {
             assert!(!is_own(other), "{other}");
+        }
+    }
+
+    #[test]
+    fn only_takes_what_no_router_forwarded_for_a_broadcast() {
+        for (from, to, interface, expected) in [
+            ("203.0.113.9", "255.255.255.255", 2, true),
+            ("10.0.1.3", "10.0.1.255", 2, true),
+            ("203.0.113.9", "10.0.1.255", 2, false),
+            ("10.0.1.3", "10.0.1.255", 3, false),
+            ("10.0.1.3", "10.0.1.7", 2, false),
+            ("10.0.1.3", "224.0.0.1", 2, true),
+            ("10.0.1.3", "239.1.1.1", 2, false),
+            ("127.0.0.1", "239.255.63.1", 1, true),
+            ("10.0.1.3", "239.255.63.1", 2, false),
+            ("fe80::3", "ff02::1", 2, true),
+            ("fd00::3", "ff05::1", 2, false),
+            ("fd00::3", "fd00::7", 2, false),
+        ] {
+            let arrival = Arrival {
+                source: (from.parse::<IpAddr>().unwrap(), 1).into(),
+                destination: to.parse().ok(),
+                interface: Some(interface),
+            };
+            let is_broadcast = Interfaces::example().is_broadcast(&arrival);
+            assert_eq!(is_broadcast, expected, "{arrival:?}");
         }
     }
 

@@ -9,14 +9,18 @@ use std::path::{Path, PathBuf};
 use imqueue_membership::Keys;
 use thiserror::Error;
 
+use crate::key_lines::screen;
+
 /// Files of this size or larger are rejected, since they're unlikely to be key files.
 const MAX_SIZE: u64 = 64 * 1024;
 
 /// Keys loaded from a file. Call [`refresh`](Self::refresh) to pick up changes.
 pub struct KeyFile {
     path: PathBuf,
-    /// The file contents that `keys` was parsed from, or `None` before the first load.
-    text: Option<String>,
+    /// The file's contents as of the last load, or `None` before the first.
+    bytes: Option<Vec<u8>>,
+    /// The lines that `keys` was parsed from.
+    text: String,
     /// Whether a key was missing on the last read. We wait for a second read before revoking it, in
     /// case the file was only partly written.
     is_removal_pending: bool,
@@ -34,7 +38,8 @@ impl KeyFile {
     pub fn new(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
-            text: None,
+            bytes: None,
+            text: String::new(),
             is_removal_pending: false,
             keys: Keys::default(),
         }
@@ -65,13 +70,14 @@ impl KeyFile {
             Err(error) => report(problem(&error)),
             Ok(size) if size as u64 == MAX_SIZE => report(problem(&"it is too large")),
             Ok(_) => {
-                let text = Some(String::from_utf8_lossy(&bytes).into_owned());
-                if text == self.text {
+                if self.bytes.as_ref() == Some(&bytes) {
                     self.is_removal_pending = false;
                     return false;
                 }
-                let (keys, error) = Keys::parse(text.as_deref().unwrap_or_default());
-                if let (0, Some(error)) = (keys.ids().count(), error) {
+                let (text, ambiguity) = screen(&bytes, &self.text);
+                let (keys, error) = Keys::parse(&text);
+                let error = ambiguity.or(error.map(|error| error.to_string()));
+                if let (0, Some(error)) = (keys.ids().count(), &error) {
                     report(problem(&error));
                     return false;
                 }
@@ -83,7 +89,8 @@ impl KeyFile {
                 if let Some(error) = error {
                     report(problem(&error));
                 }
-                (self.keys, self.text, self.is_removal_pending) = (keys, text, false);
+                (self.keys, self.text, self.bytes) = (keys, text, Some(bytes));
+                self.is_removal_pending = false;
                 return true;
             }
         }

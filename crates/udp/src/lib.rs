@@ -49,6 +49,7 @@ mod error;
 mod inbox;
 mod interfaces;
 mod key_file;
+mod key_lines;
 mod listen;
 mod log;
 mod loopback;

@@ -62,8 +62,12 @@ pub enum LogCode {
     ReceiveFailed,
     /// A unicast couldn't be relayed to other processes.
     RelayFailed,
+    /// Another host announced a loopback address.
+    RemoteLoopback,
     /// An announcement failed authentication.
     Unauthenticated(AuthError),
+    /// An unsigned announcement was ignored because an outsider could have sent it.
+    UntrustedHeartbeat,
 }
 
 impl LogCode {

@@ -1,8 +1,7 @@
 'use strict';
 
 const { Announcer } = require('../../../index.js');
-const { endpointOf, isLoopback } = require('../../util/server.js');
-const { LOOPBACK_BROADCAST } = require('../../testing/broker.js');
+const { endpointOf } = require('../../util/server.js');
 const { interrupted } = require('../interrupted.js');
 const { UsageError } = require('../options.js');
 
@@ -32,9 +31,7 @@ async function run(/** @type {Settings} */ settings) {
 async function startAnnouncer({ host, port }, settings) {
     const { keyFile, name = 'imq-broker' } = settings;
     const logger = { info() {}, warn: console.error, error: console.error };
-    // Other hosts can't reach a loopback address, so only announce it locally.
-    const destination = isLoopback(host) ? LOOPBACK_BROADCAST : LIMITED_BROADCAST;
-    const destinations = [`${destination}:${settings.port}`];
+    const destinations = [`${LIMITED_BROADCAST}:${settings.port}`];
 
     try {
         return await new Announcer({ destinations, host, keyFile, logger, name, port }).start();

@@ -114,9 +114,10 @@ exports.run = async (/** @type {Settings} */ settings) => {
         const interrupt = interrupted();
         await Promise.all(brokers.map(broker => broker.start()));
         servers.forEach(({ address }, index) => console.log(`Broker ${index + 1} is ${address}`));
-        console.log(
-            `Broker list for IMQ_REDIS, REDIS_CLUSTER or --brokers: ${servers.map(({ address }) => address).join(',')}`,
-        );
+        const list = servers.map(({ address }) => address).join(',');
+
+        console.log(`Broker list for IMQ_REDIS or --brokers: ${list}`);
+        console.log(`For clusterOptions(): DISABLE_CLUSTER_MANAGER=1 REDIS_CLUSTER=${list}`);
         console.log(HELP);
         await Promise.race([interrupt, handleKeys(brokers)]);
         await Promise.all(brokers.map(broker => broker.leave()));

@@ -211,7 +211,12 @@ async function startJobProcess(world, ...args) {
     const source = `require(${JSON.stringify(require.resolve('../job-process.js'))})`;
     const child = spawn(process.execPath, ['--require', preload, '--eval', source, ...args], {
         cwd: directory,
-        env: { ...process.env, IMQ_AT_LEAST_ONCE: '1', REDIS_CLUSTER: brokers.join() },
+        env: {
+            ...process.env,
+            DISABLE_CLUSTER_MANAGER: '1',
+            IMQ_AT_LEAST_ONCE: '1',
+            REDIS_CLUSTER: brokers.join(),
+        },
         stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
     const result = { child, errors: [], runs: 0 };

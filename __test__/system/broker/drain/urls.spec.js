@@ -48,7 +48,7 @@ describe('a drain with URLs as targets', () => {
         ]);
         Object.assign(fleet.env, {
             IMQ_ANNOUNCER_PASSWORD: `${SECRET}-common`,
-            IMQ_ANNOUNCER_TO: [
+            IMQ_ANNOUNCER_DRAIN_TO: [
                 `redis://:${encodeURIComponent(awkward)}@${targets[0].address}`,
                 `redis://me%40shop:${SECRET}-second@${targets[1].address}/0`,
                 `redis://${targets[2].address}`,

@@ -53,7 +53,7 @@ describe("a sidecar's connection to Redis", () => {
         await sidecar.logged(/ERROR .* not announced: it replied: WRONGPASS/);
         expect(await sidecar.metric('announcing')).toBe(0);
 
-        file('password', 'secret word\n');
+        file('password', '\ufeffsecret word \r\n');
         await waitForUp(redis);
         expect(sidecar.lines.join('\n')).not.toMatch(/(secret|old) word/);
     });

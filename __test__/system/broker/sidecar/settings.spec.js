@@ -46,7 +46,7 @@ describe("imq-announcer's help", () => {
             IMQ_ANNOUNCER_PASSWORD: 'hunter2',
             IMQ_ANNOUNCER_REDIS: 'redis://:hunter2@x',
             IMQ_ANNOUNCER_TLS_KEY: 'hunter2',
-            IMQ_ANNOUNCER_TO: 'redis://:hunter2@y',
+            IMQ_ANNOUNCER_DRAIN_TO: 'redis://:hunter2@y',
         });
         expect(stdout).not.toContain('hunter2');
 
@@ -91,8 +91,15 @@ describe("imq-announcer's settings", () => {
             redis: 'cache.example.com:6390',
             to: env.IMQ_ANNOUNCER_TO,
         });
-        // In unicast mode, IMQ_ANNOUNCER_TO lists services, so a drain mustn't use them as targets.
+    });
+
+    it("keep the services' hosts apart from a drain's targets", () => {
+        const env = { IMQ_ANNOUNCER_TO: 'services:1' };
+        const both = { ...env, IMQ_ANNOUNCER_DRAIN_TO: 'brokers:2' };
+
         expect(config(['drain'], env)).not.toHaveProperty('to');
+        expect(config(['drain'], both).to).toBe('brokers:2');
+        expect(config(['unicast'], both).to).toBe('services:1');
     });
 
     it.each([
@@ -113,6 +120,7 @@ describe("imq-announcer's settings", () => {
         [['broadcast', '--to', '10.0.0.1'], {}, /unexpected argument '--to'/],
         [['broadcast', '--redis', 'redis://host/3'], {}, /--redis .*only database 0.*"prefix"/],
         [['drain', '--redis', 'redis://host/3'], {}, /--redis .*only database 0.*"prefix"/],
+        [['unicast', '--to', 'a;b'], {}, /--to: entry 1: .*with commas/],
         [['unicast', '--to', ','], {}, /--to: expected .* hosts/],
         [['unicast', '--to', '10.0.0.256'], {}, /--to: entry 1: expected host/],
         [['kubernetes', '--api-server', 'x'], {}, /--api-server: .*URL is not valid/],

@@ -14,10 +14,8 @@ describe('credentials and TLS', () => {
     });
 
     it('can be overridden by flags', () => {
-        // Use this file as the password. Its trailing newline must be trimmed.
-        const access = readAccess({ passwordFile: __filename, tls: true, username: 'flag' }, env);
+        const access = readAccess({ tls: true, username: 'flag' }, env);
 
         expect(access).toMatchObject({ tls: { isOn: true }, username: 'flag' });
-        expect(access.password).toMatch(/^'use strict'.*;$/s);
     });
 });

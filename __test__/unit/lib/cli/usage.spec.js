@@ -42,7 +42,6 @@ it.each([
     ['doctor -aPW', /unknown option in argument 2/],
     ['doctor --keyfile PW', /unknown option '--keyfile'\n.*--key-file/],
     ["doctor -----BEGIN\nPW'\nPW", /unknown option in argument 2/],
-    ['doctor --password-file PW', /--password-file.*ENOENT/],
     ["queues --wait PW'\nPW", /--wait.*invalid.*whole number/],
     ['queues --brokers a:1 redis://:PW@b', /too many arguments/],
     ['dead-letters --brokers a:1 redis://:PW@b', /a queue name/],

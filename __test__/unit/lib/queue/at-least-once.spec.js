@@ -243,7 +243,9 @@ describe('clusterOptions', () => {
         ['ignores blank variables', {}, { IMQ_AT_LEAST_ONCE: '', IMQ_CONCURRENCY: ' ' }, {}],
     ])('%s', (_, options, env, expected) => {
         expect(optionsFor(options, env)).toEqual({ ...expected, [VARIABLES]: env });
-        expect(optionsFor(options, { ...env, REDIS_CLUSTER: 'a:1' })).toMatchObject(expected);
+        expect(
+            optionsFor(options, { ...env, DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER: 'a:1' }),
+        ).toMatchObject(expected);
     });
 
     it.each([

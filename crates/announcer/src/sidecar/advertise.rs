@@ -9,6 +9,7 @@ use imqueue_heartbeat::{
     Address, AddressError, HealthStatus, PortStatus, Selection, address_towards,
     broadcast_addresses, port_status, source_address,
 };
+use imqueue_membership::is_loopback_host;
 use imqueue_udp::Destination;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -105,7 +106,8 @@ impl Advertiser {
 
     /// Returns the addresses we could announce, without checking that Redis listens on them.
     async fn candidates(&self, services: &[Destination]) -> Result<Vec<Address>, AddressError> {
-        if self.broadcast {
+        // A loopback address is only broadcast on this host, whatever its networks.
+        if self.broadcast && !self.host.as_deref().is_some_and(is_loopback_host) {
             let own = broadcast_addresses(&self.selection)?.into_iter();
             let address = |own| self.address(IpAddr::V4(own).to_string(), Some(own));
             return Ok(own.map(address).collect());

@@ -2,13 +2,13 @@
 //! it. Endpoints can be looked up by address, by owner ID, or by the bytes of their last heartbeat.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use slab::Slab;
 
 use crate::server::Server;
+use crate::trust::{Claim, Origin};
 use crate::wire::HostPort;
 
 /// Added to every timeout so that a heartbeat arriving exactly on time still counts.
@@ -39,6 +39,7 @@ pub(super) struct Heartbeat<'a> {
     pub(super) interval: Duration,
     /// When the signature expires, if the `up` is signed.
     pub(super) expires_at: Option<Instant>,
+    pub(super) claim: Claim,
     /// The raw datagram, or `None` to make the next one skip the fast path even if it's identical.
     pub(super) bytes: Option<&'a [u8]>,
 }
@@ -50,6 +51,8 @@ struct Endpoint {
     interval: Duration,
     /// When the last `up`'s signature expires, if it had a valid one.
     expires_at: Option<Instant>,
+    /// What the last `up` demanded of its origin, as its repeats do.
+    claim: Claim,
     /// The owner's last `up`, byte for byte.
     heartbeat: Option<Arc<[u8]>>,
     /// When the owner times out unless it sends another heartbeat. `None` means never.
@@ -94,14 +97,10 @@ impl Endpoints {
         true
     }
 
-    /// The fast path. If `bytes` is identical to an owner's last `up`, renews its deadline and
-    /// returns `true`. Nearly all datagrams are repeats like this, and never need to be parsed.
-    pub(super) fn renew_if_repeat(
-        &mut self,
-        now: Instant,
-        bytes: &[u8],
-        source: SocketAddr,
-    ) -> bool {
+    /// The fast path. If `bytes` is identical to an owner's last `up` and counts from `origin`,
+    /// renews its deadline and returns `true`. Nearly all datagrams are repeats like this, and never
+    /// need to be parsed.
+    pub(super) fn renew_if_repeat(&mut self, now: Instant, bytes: &[u8], origin: &Origin) -> bool {
         if bytes.len() > MAX_HEARTBEAT {
             return false;
         }
@@ -112,10 +111,11 @@ impl Endpoints {
         if endpoint
             .expires_at
             .is_some_and(|expires_at| now > expires_at)
+            || endpoint.claim.objection(origin).is_some()
         {
             return false;
         }
-        endpoint.owner.record_repeat(now, source);
+        endpoint.owner.record_repeat(now, origin.source);
         let (interval, expires_at) = (endpoint.interval, endpoint.expires_at);
         endpoint.deadline = deadline(now, interval, self.alive_check, expires_at);
         true
@@ -157,6 +157,7 @@ impl Endpoints {
             owner,
             interval: up.interval,
             expires_at: up.expires_at,
+            claim: up.claim,
             heartbeat,
             deadline,
         });

@@ -2,6 +2,7 @@
 //! step. Also used by `fuzz/`.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use imqueue_membership::{
@@ -53,7 +54,7 @@ pub(crate) fn run(bytes: &[u8]) {
                     interval: [1, 0, 3, 100_000][usize::from(step[0] / 8 % 4)],
                 };
                 let line = input.line();
-                let source = "127.0.0.1:1".parse().expect("it is an address");
+                let source = SocketAddr::from(([127, 0, 0, 1], 1));
                 let outcome = fleet.handle_datagram(now, line.as_bytes(), source, &mut events);
                 let outcome = match outcome {
                     // The model has no fast path for repeats.

@@ -211,7 +211,9 @@ impl Destinations {
 
     /// Returns the addresses of the interfaces to broadcast on.
     fn networks(&mut self, kind: DatagramKind) -> Vec<Ipv4Addr> {
-        if let (Some(chosen), DatagramKind::Up) = (self.interface, kind) {
+        if let Some(chosen) = self.interface
+            && (kind == DatagramKind::Up || chosen.is_loopback())
+        {
             return vec![chosen];
         }
         // If this fails, keep using the previous list.

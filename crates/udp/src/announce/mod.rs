@@ -41,7 +41,7 @@ pub struct AnnouncerOptions {
     ///
     /// Limited broadcasts (255.255.255.255, RFC 919) go out on every interface that's up, except
     /// for loopback and point-to-point links. Interfaces are listed again on each round. If none
-    /// are suitable, the broadcast only reaches this host.
+    /// are suitable, or the broker's address is loopback, the broadcast only reaches this host.
     pub destinations: Vec<Destination>,
     /// If set, broadcasts to 255.255.255.255 only go out on the interface with this address. If
     /// there's no such interface, `up` fails and `down` goes out on the others.
@@ -257,10 +257,14 @@ impl AnnouncerTask {
             log_records: Inbox::new(waker),
             status: Mutex::default(),
         });
+        let interface = match options.announcement.is_loopback() {
+            true => Some(Ipv4Addr::LOCALHOST),
+            false => options.interface,
+        };
         let task = Self {
             signer: Signer::new(options.announcement, options.key_file.as_deref()),
             commands,
-            destinations: Destinations::new(options.destinations, options.interface),
+            destinations: Destinations::new(options.destinations, interface),
             rounds: Rounds::default(),
             shared,
             kind: Some(DatagramKind::Up),

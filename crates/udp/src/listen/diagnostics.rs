@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use imqueue_common::Level;
-use imqueue_membership::{Event, Fleet, FleetCounters, RemovalReason, Server, join_host_port};
+use imqueue_membership::{
+    Event, Fleet, FleetCounters, IgnoreReason, RemovalReason, Server, join_host_port,
+};
 
 use crate::log::sender;
 use crate::{LogCode, LogRecord};
@@ -212,6 +214,11 @@ fn no_brokers_found(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> 
     } else if unauthenticated > 0 {
         "The brokers are not signing with a key from your key file. See \
          stats().discovery.unauthenticated."
+    } else if fleet.ignored[IgnoreReason::Untrusted as usize] > 0 {
+        "The heartbeats are unsigned, and their sender or broker is public. See the \
+         untrustedHeartbeat warning."
+    } else if fleet.ignored[IgnoreReason::Loopback as usize] > 0 {
+        "Other hosts are announcing loopback addresses. See the remoteLoopback warning."
     } else if ignored == 0 {
         "All announcements came from outside the network set by the address option."
     } else {

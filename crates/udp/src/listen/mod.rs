@@ -1,7 +1,8 @@
 //! Listens for broker announcements.
 //!
-//! `reader.rs` receives datagrams, and `port.rs` passes them to each tracker (`tracker.rs`) and the
-//! relay (`relay.rs`). A tracker maintains one fleet and reports changes to its listeners.
+//! `reader.rs` receives datagrams, `original.rs` works out where they came from, and `port.rs`
+//! passes them to each tracker (`tracker.rs`) and the relay (`relay.rs`). A tracker maintains one
+//! fleet and reports changes to its listeners.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,6 +27,7 @@ mod diagnostics;
 mod echoes;
 mod neighbors;
 mod options;
+mod original;
 mod port;
 mod reader;
 mod receive;

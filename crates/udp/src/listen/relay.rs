@@ -1,24 +1,28 @@
 //! Relays unicasts to other processes on this host.
 //!
 //! The OS delivers a broadcast to every socket on a port, but a unicast to only one. Whichever
-//! process receives it forwards a copy to the loopback multicast group. Multicasts aren't relayed,
-//! so this can't loop.
+//! process receives it forwards a labeled copy (see `original.rs`) to the loopback multicast group.
+//! Multicasts aren't relayed, so this can't loop.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use imqueue_common::Level;
-use imqueue_membership::{Datagram, Outcome};
+use imqueue_membership::{Datagram, IgnoreReason, Outcome};
 
 use crate::arrival::Arrival;
 use crate::loopback::{self, LOOPBACK_GROUP, RELAY};
 use crate::{LogCode, LogRecord};
 
 use super::echoes::EchoWatch;
+use super::original::Original;
 use super::reader::ReadSummary;
+
+/// The largest payload of a UDP datagram over IPv4.
+const MAX_COPY: usize = 65_507;
 
 /// The facts that determine whether a datagram is relayed.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +44,7 @@ pub(super) struct Conditions {
 /// others.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Class {
-    /// Failed authentication here, but other processes may have the right key.
+    /// Isn't trusted here, but other processes may have the right key or trust everyone.
     Unauthenticated,
     /// Had no effect here, but may matter to other processes.
     Other,
@@ -57,7 +61,9 @@ impl Class {
         match outcome {
             Some(Outcome::Changed) => Some(Self::Change),
             Some(Outcome::Refreshed | Outcome::Repeated) => Some(Self::Heartbeat),
-            Some(Outcome::Unauthenticated) => Some(Self::Unauthenticated),
+            Some(Outcome::Unauthenticated | Outcome::Ignored(IgnoreReason::Untrusted)) => {
+                Some(Self::Unauthenticated)
+            }
             Some(Outcome::Ignored(_)) | None => Some(Self::Other),
             Some(Outcome::Rejected(_)) => None,
         }
@@ -114,15 +120,24 @@ impl Relay {
     /// Returns the result of the send, or `None` if it was skipped.
     pub(super) fn handle(
         &mut self,
-        now: Instant,
         conditions: Conditions,
-        datagram: &[u8],
+        original: &Original<'_>,
         port: u16,
     ) -> Option<io::Result<()>> {
         let class = decide(conditions)?;
-        self.limits
-            .admit(now, class, datagram)
-            .then(|| self.send(datagram, port))
+        let datagram = Datagram::parse(original.bytes).ok()?;
+        let is_trusted = class >= Class::Change || original.origin.is_trusted_with(&datagram.host);
+        let path = Path {
+            is_trusted: is_trusted && class != Class::Unauthenticated,
+            destination: original.arrival.destination,
+        };
+        if !self.limits.admit(original.now, class, path, &datagram) {
+            return None;
+        }
+        // Core's manager trusts everyone, but only listens on IPv4. Its firewall may not cover IPv6,
+        // so it must not get an outsider's datagram from there.
+        let copy = original.to_copy(!is_trusted && original.arrival.source.is_ipv6())?;
+        (copy.len() <= MAX_COPY).then(|| self.send(&copy, port))
     }
 
     fn send(&mut self, datagram: &[u8], port: u16) -> io::Result<()> {
@@ -151,12 +166,22 @@ pub(super) fn relay_failed(port: u16, error: &io::Error) -> LogRecord {
     LogRecord::throttled(Level::Warn, LogCode::RelayFailed, text)
 }
 
+/// What sets a datagram apart from a repeat of the same announcement, since other processes may
+/// accept just one of the two.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Path {
+    /// Keeps a forgery from making the broker's real announcement look like a duplicate.
+    is_trusted: bool,
+    /// Which of this host's addresses it was sent to.
+    destination: Option<IpAddr>,
+}
+
 /// Limits how much we relay. Sending is much slower than reading, so a flood could otherwise keep
 /// the thread from reading.
 #[derive(Debug, Default)]
 struct RateLimiter {
-    /// When each datagram was last admitted, by a hash of its kind, ID and endpoint. The hasher is
-    /// randomly keyed so that attackers can't craft collisions.
+    /// When each datagram was last admitted, by a hash of its path, kind, ID and endpoint. The
+    /// hasher is randomly keyed so that attackers can't craft collisions.
     admitted: HashMap<u64, Instant>,
     hasher: RandomState,
     /// The start of the current one-second window, which `counts` covers for each class.
@@ -165,23 +190,20 @@ struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// Repeats of the same kind, ID and endpoint are dropped within this window.
+    /// Repeats of the same path, kind, ID and endpoint are dropped within this window.
     const DEDUP_WINDOW: Duration = Duration::from_millis(100);
 
     /// The limit for each class, except heartbeats.
     const MAX_PER_SECOND: usize = 5000;
 
-    fn admit(&mut self, now: Instant, class: Class, datagram: &[u8]) -> bool {
-        let Ok(Datagram {
+    fn admit(&mut self, now: Instant, class: Class, path: Path, datagram: &Datagram<'_>) -> bool {
+        let Datagram {
             kind,
             id,
             host,
             port,
             ..
-        }) = Datagram::parse(datagram)
-        else {
-            return false;
-        };
+        } = datagram;
         let is_recent =
             |admitted_at: Instant| now.saturating_duration_since(admitted_at) < Self::DEDUP_WINDOW;
         if self
@@ -192,9 +214,7 @@ impl RateLimiter {
                 .retain(|_, admitted_at| is_recent(*admitted_at));
             (self.window_start, self.counts) = (Some(now), [0; 4]);
         }
-        // Don't let a forgery make the broker's real announcement look like a duplicate.
-        let is_trusted = class != Class::Unauthenticated;
-        let key = self.hasher.hash_one((is_trusted, kind, id, host, port));
+        let key = self.hasher.hash_one((path, kind, id, host, port));
         if self
             .admitted
             .get(&key)
@@ -214,7 +234,7 @@ impl RateLimiter {
 
 #[cfg(test)]
 mod tests {
-    use imqueue_membership::{IgnoreReason, ParseError};
+    use imqueue_membership::ParseError;
 
     use super::*;
 
@@ -272,9 +292,15 @@ mod tests {
         class: Class,
         datagrams: &[String],
     ) -> usize {
-        let datagrams = datagrams.iter().map(String::as_bytes);
+        let path = Path {
+            is_trusted: class != Class::Unauthenticated,
+            destination: None,
+        };
+        let datagrams = datagrams
+            .iter()
+            .map(|text| Datagram::parse(text.as_bytes()).unwrap());
         datagrams
-            .filter(|datagram| limits.admit(at, class, datagram))
+            .filter(|datagram| limits.admit(at, class, path, datagram))
             .count()
     }
 

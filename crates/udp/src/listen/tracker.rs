@@ -17,7 +17,7 @@ use crate::{LogCode, LogRecord};
 
 use super::diagnostics::Diagnostics;
 use super::options::ListenerOptions;
-use super::reader::Received;
+use super::original::Original;
 use super::subscriber::{ListenerStats, PortStatus, Subscriber};
 
 /// Maintains one fleet on behalf of all listeners with the same options.
@@ -60,10 +60,6 @@ impl Tracker {
 
     pub(super) fn options(&self) -> &ListenerOptions {
         &self.options
-    }
-
-    pub(super) fn has_network(&self) -> bool {
-        self.network.is_some()
     }
 
     pub(super) fn has_brokers(&self) -> bool {
@@ -112,12 +108,12 @@ impl Tracker {
     }
 
     /// Passes a datagram to the fleet, or returns `None` if it came from another network.
-    pub(super) fn handle_datagram(&mut self, datagram: &Received<'_>) -> Option<Outcome> {
-        let Received {
+    pub(super) fn handle_datagram(&mut self, datagram: &Original<'_>) -> Option<Outcome> {
+        let Original {
             now,
             arrival,
             bytes,
-            ..
+            origin,
         } = *datagram;
         if self
             .network
@@ -129,7 +125,7 @@ impl Tracker {
         let known = self.events.len();
         let outcome = self
             .fleet
-            .handle_datagram(now, bytes, arrival.source, &mut self.events);
+            .handle_datagram(now, bytes, origin, &mut self.events);
         for index in known..self.events.len() {
             let event = &self.events[index];
             if let Some(record) = self
@@ -148,6 +144,27 @@ impl Tracker {
                     )
                 });
             }
+            Outcome::Ignored(IgnoreReason::Untrusted) => {
+                self.warn(now, LogCode::UntrustedHeartbeat, || {
+                    format!(
+                        "an announcement for {}, was ignored: without a valid signature, it must \
+                         be a local broadcast, or both its sender and its broker must be private. \
+                         If this is your broker, sign the heartbeats with IMQ_FLEET_KEY_FILE, or \
+                         trust everyone by setting signatures to 'off' (IMQ_FLEET_SIGNATURES=off)",
+                        describe(datagram)
+                    )
+                });
+            }
+            Outcome::Ignored(IgnoreReason::Loopback) => {
+                self.warn(now, LogCode::RemoteLoopback, || {
+                    format!(
+                        "an announcement for {}, was ignored: that address only reaches the \
+                         broker on its own host. If this is your broker, announce an address that \
+                         this host can reach",
+                        describe(datagram)
+                    )
+                });
+            }
             Outcome::Changed | Outcome::Refreshed => self.warn_about_long_interval(datagram),
             Outcome::Rejected(error) => {
                 let source = arrival.source;
@@ -160,15 +177,20 @@ impl Tracker {
             Outcome::Repeated | Outcome::Ignored(_) | Outcome::Unauthenticated => {}
         }
         if let Some(auth_error) = self.fleet.auth_error() {
-            self.warn_about_auth_error(datagram, auth_error);
+            self.warn_about_auth_error(datagram, auth_error, outcome);
         }
         Some(outcome)
     }
 
     /// Warns about an announcement that failed authentication.
-    fn warn_about_auth_error(&mut self, datagram: &Received<'_>, error: AuthError) {
-        let verb = match self.options.fleet.signatures {
-            Signatures::Require => "was ignored",
+    fn warn_about_auth_error(
+        &mut self,
+        datagram: &Original<'_>,
+        error: AuthError,
+        outcome: Outcome,
+    ) {
+        let verb = match outcome {
+            Outcome::Unauthenticated | Outcome::Ignored(_) => "was ignored",
             _ => "was accepted, but would be ignored with signatures set to 'require'",
         };
         let known = match (error, &self.key_file) {
@@ -189,7 +211,7 @@ impl Tracker {
 
     /// Warns about an interval above [`LONG_INTERVAL`]. This applies to known brokers too, since an
     /// attacker could forge a long interval to keep a dead one in the fleet.
-    fn warn_about_long_interval(&mut self, datagram: &Received<'_>) {
+    fn warn_about_long_interval(&mut self, datagram: &Original<'_>) {
         if let Ok(up) = Datagram::parse(datagram.bytes)
             && up.kind == DatagramKind::Up
             && up.interval > LONG_INTERVAL
@@ -332,7 +354,7 @@ impl Tracker {
 }
 
 /// Describes a datagram's broker and sender for a log message.
-fn describe(datagram: &Received<'_>) -> String {
+fn describe(datagram: &Original<'_>) -> String {
     let sender = sender(datagram.arrival.source);
     match Datagram::parse(datagram.bytes) {
         Ok(Datagram {
@@ -362,15 +384,16 @@ mod tests {
     }
 
     fn receive(tracker: &mut Tracker, now: Instant, text: &str) -> Option<Outcome> {
-        tracker.handle_datagram(&Received {
+        let source = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
+        tracker.handle_datagram(&Original {
             now,
             arrival: Arrival {
-                source: (Ipv4Addr::LOCALHOST, 1).into(),
+                source,
                 destination: None,
                 interface: None,
             },
             bytes: text.replace(' ', "\t").as_bytes(),
-            is_late: false,
+            origin: source.into(),
         })
     }
 

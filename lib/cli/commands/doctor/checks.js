@@ -193,6 +193,9 @@ function* checkDiscovery(/** @type {Facts} */ { logs, observer: { fleet, manager
     for (const [code, text] of logs) {
         if (Object.hasOwn(unauthenticated, code)) {
             yield error(code, text);
+        } else if (code === 'untrustedHeartbeat' || code === 'remoteLoopback') {
+            // If no broker is missing, this was probably someone else's heartbeat.
+            yield (discovered < expect ? error : warning)(code, text);
         }
     }
     if (!manager.listening || (discovered === 0 && logs.has('bindFailed'))) {
