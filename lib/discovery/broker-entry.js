@@ -25,6 +25,8 @@ const DNS_PREFIX = 'dns+';
 const REDIS_PORT = 6379;
 
 const HOST_NAME = /^(?![\d.]+$)[\w-]+(\.[\w-]+)*\.?$/;
+/** Whitespace, and the invisible characters that come with pasting. */
+const PADDING = /^[\s\x85\u200b-\u200f]+|[\s\x85\u200b-\u200f]+$/g;
 const URL_SCHEME = /^rediss?:\/\//i;
 const URL_PARTS =
     /^(?<scheme>rediss?):\/\/(?:(?<userinfo>[^/?#\p{Cc}]*)@)?(?<address>[^/?#@]*)(?:\/(?<database>\d*))?$/iu;
@@ -169,7 +171,7 @@ function checkEntries(texts, label) {
  * @throws {RangeError} if an entry is invalid. The message gives its 1-based position
  */
 function readBrokerList(text, label) {
-    const parts = text.split(',').map(part => part.replace(/^[\s\u200b]+|[\s\u200b]+$/g, ''));
+    const parts = text.split(',').map(part => part.replace(PADDING, ''));
     const texts = parts.filter(Boolean);
 
     parts.forEach((part, index) => part && parseEntry(part, `entry ${index + 1} of ${label}`));

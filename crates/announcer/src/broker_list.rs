@@ -84,7 +84,11 @@ fn parse_url(text: &str) -> Result<ListEntry, String> {
     })?;
     let (host, port) = parse_address(&url.addr.to_string())?;
     let is_escape = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
-    if !text.split('%').skip(1).all(is_escape) {
+    let has_empty_port = text
+        .trim_end_matches('0')
+        .trim_end_matches('/')
+        .ends_with(':');
+    if has_empty_port || !text.split('%').skip(1).all(is_escape) {
         return Err(EXPECTED.into());
     }
     let has_credentials = url.user.is_some() || url.password.is_some();

@@ -12,19 +12,27 @@ pub fn secret_lines(bytes: &[u8]) -> Vec<String> {
 
 /// Trims whitespace, and the invisible characters that come with pasting text or joining files.
 pub fn trim_blanks(text: &str) -> &str {
-    text.trim_matches(|char: char| char.is_whitespace() || matches!(char, '\u{200b}' | '\u{feff}'))
+    text.trim_matches(|char: char| {
+        char.is_whitespace() || matches!(char, '\u{200b}'..='\u{200f}' | '\u{feff}')
+    })
 }
 
 /// Says why a trimmed line may not be the secret that its author meant, in words that follow
 /// "line N". Guessing would give different programs different secrets.
 pub fn secret_ambiguity(line: &str) -> Option<&'static str> {
     let is_binary = |char: char| char == '\u{fffd}' || (char.is_control() && char != '\t');
-    let mut later_words = line.split_whitespace().skip(1);
-    if line.contains(is_binary) {
+    let mut pairs = line.chars().zip(line.chars().skip(1));
+    let starts_comment =
+        |(a, b): (char, char)| (a.is_whitespace() && b == '#') || (a == '#' && b.is_whitespace());
+    let unbracketed = line
+        .trim_start_matches('[')
+        .trim_end_matches([']', ',', ';']);
+    // That prefix is a byte order mark that was read as Latin-1 and saved again.
+    if line.contains(is_binary) || line.starts_with("ï»¿") {
         Some("is not text. Save the file as UTF-8")
-    } else if later_words.any(|word| word.starts_with('#')) {
-        Some("has a comment after its value. Remove the comment")
-    } else if line.starts_with(QUOTES) && line.trim_end_matches([',', ';']).ends_with(QUOTES) {
+    } else if pairs.any(starts_comment) {
+        Some("has a comment. Remove it")
+    } else if unbracketed.starts_with(QUOTES) && unbracketed.ends_with(QUOTES) {
         Some("has quotes around its value. Remove them")
     } else {
         None

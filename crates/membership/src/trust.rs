@@ -8,6 +8,17 @@ use crate::outcome::IgnoreReason;
 /// The top-level domains in which no outsider can register a name.
 const PRIVATE_DOMAINS: [&str; 3] = ["internal", "local", "svc"];
 
+/// The other names that distributions give loopback in `/etc/hosts`.
+const LOOPBACK_NAMES: [&str; 7] = [
+    "ip6-localhost",
+    "ip6-loopback",
+    "localhost.localdomain",
+    "localhost4",
+    "localhost4.localdomain4",
+    "localhost6",
+    "localhost6.localdomain6",
+];
+
 /// Where an announcement came from. For a relayed copy, all but `source` describe the original.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Origin {
@@ -113,7 +124,11 @@ impl Scope {
         let name = host.strip_suffix('.').unwrap_or(host);
         let last_label = name.rsplit('.').next().unwrap_or(name);
         let is_in = |domain: &str| last_label.eq_ignore_ascii_case(domain);
-        if is_in("localhost") {
+        if is_in("localhost")
+            || LOOPBACK_NAMES
+                .iter()
+                .any(|alias| name.eq_ignore_ascii_case(alias))
+        {
             Self::Loopback
         } else if PRIVATE_DOMAINS.into_iter().any(is_in) || is_single_label(host) {
             Self::Private
@@ -138,8 +153,8 @@ mod tests {
 
     #[test]
     fn tells_loopback_private_and_public_hosts_apart() {
-        let loopback =
-            "127.0.0.1 127.255.0.3 ::1 ::ffff:127.0.0.1 localhost LocalHost. a.localhost";
+        let loopback = "127.0.0.1 127.255.0.3 ::1 ::ffff:127.0.0.1 localhost LocalHost. a.localhost \
+                        localhost.localdomain ip6-localhost";
         let private = "10.0.0.1 172.16.0.1 172.31.255.1 192.168.0.1 100.64.0.1 100.127.255.1 \
                        198.18.0.1 198.19.255.1 240.0.0.1 169.254.0.1 fc00::1 fd77::1 fe80::1 \
                        ::ffff:10.0.0.1 redis 3f2a1b9c0d4e a.local A.LOCAL a.ec2.internal a.b.svc \

@@ -221,7 +221,8 @@ mod tests {
         for (text, cause) in [
             ("\"hunter2\" \r\n", "line 1 has quotes"),
             ("\nhunter2 # old", "line 2 has a comment"),
-            ("# Redis\nhunter2", "lines 1 and 2"),
+            ("# Redis\nhunter2", "line 1 has a comment"),
+            ("Redis\nhunter2", "lines 1 and 2"),
             ("h\0u\0n\0", "line 1 is not text"),
         ] {
             let error = only_line(text.as_bytes()).unwrap_err();

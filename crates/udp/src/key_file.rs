@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use imqueue_membership::Keys;
 use thiserror::Error;
 
-use crate::key_lines::screen;
+use crate::key_lines::find_keys;
 
 /// Files of this size or larger are rejected, since they're unlikely to be key files.
 const MAX_SIZE: u64 = 64 * 1024;
@@ -20,7 +20,7 @@ pub struct KeyFile {
     /// The file's contents as of the last load, or `None` before the first.
     bytes: Option<Vec<u8>>,
     /// The lines that `keys` was parsed from.
-    text: String,
+    lines: Vec<String>,
     /// Whether a key was missing on the last read. We wait for a second read before revoking it, in
     /// case the file was only partly written.
     is_removal_pending: bool,
@@ -39,7 +39,7 @@ impl KeyFile {
         Self {
             path: path.to_owned(),
             bytes: None,
-            text: String::new(),
+            lines: Vec::new(),
             is_removal_pending: false,
             keys: Keys::default(),
         }
@@ -74,9 +74,9 @@ impl KeyFile {
                     self.is_removal_pending = false;
                     return false;
                 }
-                let (text, ambiguity) = screen(&bytes, &self.text);
-                let (keys, error) = Keys::parse(&text);
-                let error = ambiguity.or(error.map(|error| error.to_string()));
+                let (lines, invalid_line) = find_keys(&bytes, &self.lines);
+                let (keys, error) = Keys::parse(&lines.join("\n"));
+                let error = invalid_line.or(error.map(|error| error.to_string()));
                 if let (0, Some(error)) = (keys.ids().count(), &error) {
                     report(problem(&error));
                     return false;
@@ -89,7 +89,7 @@ impl KeyFile {
                 if let Some(error) = error {
                     report(problem(&error));
                 }
-                (self.keys, self.text, self.bytes) = (keys, text, Some(bytes));
+                (self.keys, self.lines, self.bytes) = (keys, lines, Some(bytes));
                 self.is_removal_pending = false;
                 return true;
             }

@@ -1,76 +1,83 @@
-//! Screens a key file for lines that are valid keys, but probably not the ones that were meant.
+//! Finds the keys in a key file, and the lines that are probably not the keys that were meant.
 
 use imqueue_common::{secret_ambiguity, secret_lines};
+use imqueue_membership::{KeyError, Keys};
 
-/// The shortest valid key.
-const MIN_KEY_LEN: usize = 16;
-
-/// Returns the file's text without its comments and ambiguous lines, and a description of the first
-/// such line. Line numbers don't change.
+/// Returns a file's valid keys, and a description of its first invalid or ambiguous line.
 ///
-/// `previous` is the last result. If an ambiguous line contains keys from it, the first stays in
-/// use, so that an edit like adding a comment doesn't revoke it.
-pub(crate) fn screen(bytes: &[u8], previous: &str) -> (String, Option<String>) {
-    let mut problem = None;
-    let mut lines = secret_lines(bytes);
-    for (line, number) in lines.iter_mut().zip(1..) {
-        if line.starts_with('#') {
-            line.clear();
-        } else if let Some(cause) = ambiguity(line) {
+/// `in_use` is the last result. Those keys stay valid if they're on an ambiguous line, unless
+/// they've been commented out, so that an edit like adding quotes doesn't revoke them.
+pub(crate) fn find_keys(bytes: &[u8], in_use: &[String]) -> (Vec<String>, Option<String>) {
+    let (lines, mut keys, mut problem) = (secret_lines(bytes), Vec::new(), None);
+    let displaced = Vec::from_iter(in_use.iter().filter(|key| !lines.contains(key)));
+    for (line, number) in lines.iter().zip(1..) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let value = line.split('#').next().unwrap_or_default();
+        let mut kept = Vec::from_iter(displaced.iter().filter(|key| value.contains(**key)));
+        kept.sort_by_key(|key| value.find(**key));
+        let cause = if is_comment(line) {
+            kept.clear();
+            Some("looks like a comment or a heading. Start it with #")
+        } else if in_use.contains(line) {
+            None
+        } else {
+            let has_grown = !kept.is_empty();
+            ambiguity(line).or(has_grown.then_some("adds text to a key that is in use"))
+        };
+        if let Some(cause) = cause {
             problem.get_or_insert_with(|| format!("line {number} {cause}"));
-            let mut keys = previous.lines();
-            let kept = keys.find(|key| key.len() >= MIN_KEY_LEN && line.contains(key));
-            *line = kept.unwrap_or_default().to_owned();
+            keys.extend(kept.into_iter().map(|key| key.to_string()));
+        } else if Keys::parse(line).1.is_some() {
+            problem.get_or_insert_with(|| KeyError::Length(number).to_string());
+        } else {
+            keys.push(line.clone());
         }
     }
-    (lines.join("\n"), problem)
+    (keys, problem)
+}
+
+/// Whether a line starts with another language's comment marker. A random key can too, but it has
+/// digits and no spaces.
+fn is_comment(line: &str) -> bool {
+    let markers = ["//", "/*", ";", "--", "::", "<!--", "REM ", "rem ", "["];
+    let has_digits = line.contains(|char: char| char.is_ascii_digit());
+    markers.iter().any(|marker| line.starts_with(marker))
+        && (line.contains(char::is_whitespace) || !has_digits)
+        && !line.starts_with("[\"")
 }
 
 fn ambiguity(line: &str) -> Option<&'static str> {
-    let is_separator = |char: char| char.is_whitespace() || matches!(char, ',' | ';');
-    let words: Vec<_> = line
-        .split(is_separator)
-        .filter(|word| !word.is_empty())
-        .collect();
-    let is_marker = |word: &&str| word.starts_with("//") || matches!(*word, "--" | "/*" | "REM");
     let is_assignment = line.split_once(['=', ':']).is_some_and(|(name, value)| {
-        let is_name = |char: char| char.is_ascii_alphabetic() || " _-".contains(char);
+        let is_name = |char: char| char.is_ascii_alphanumeric() || " _-".contains(char);
+        let name = name.to_lowercase();
         name.chars().all(is_name)
-            && name.to_lowercase().contains("key")
-            && value.len() >= MIN_KEY_LEN
+            && (name.contains("key") || name.contains("secret"))
+            && is_generated(value.trim_matches([' ', '"', '\'']), 16)
     });
-    secret_ambiguity(line).or(match words[..] {
-        [] => None,
-        [first, _, ..] if is_marker(&first) || line.starts_with(';') => {
-            Some("looks like a comment. Start it with #")
-        }
-        _ if is_assignment => Some("has a name before its key. Remove the name"),
-        _ if line.contains(is_separator) && words.iter().any(|word| is_generated(word)) => {
-            Some("has more than a key. Put each key on its own line, with nothing else")
-        }
-        _ => None,
-    })
+    let is_separator = |char: char| char.is_whitespace() || matches!(char, ',' | ';');
+    let words = || line.split(is_separator).filter(|word| !word.is_empty());
+    let is_list = line.contains(is_separator)
+        && (words().all(|word| is_generated(word, 16))
+            || words().any(|word| is_generated(word, 32)));
+    secret_ambiguity(line)
+        .or(is_assignment.then_some("has a name before its key. Remove the name"))
+        .or(is_list
+            .then_some("has more than a key. Put each key on its own line, with nothing else"))
 }
 
 /// Whether `word` could be a whole key in hex or base64, as opposed to part of a passphrase.
-fn is_generated(word: &str) -> bool {
+fn is_generated(word: &str, min_len: usize) -> bool {
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=_-".contains(&byte);
-    word.len() >= MIN_KEY_LEN
-        && word.bytes().all(is_digit)
-        && word.bytes().any(|byte| byte.is_ascii_digit())
+    word.len() >= min_len && word.bytes().all(is_digit)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const KEY: &str = "0123456789abcdef0123";
-
-    fn keys(bytes: &[u8], previous: &str) -> (Vec<String>, Option<String>) {
-        let (text, problem) = screen(bytes, previous);
-        let keys = text.lines().filter(|line| !line.is_empty());
-        (keys.map(str::to_owned).collect(), problem)
-    }
+    const KEY: &str = "0123456789abcdef0123456789abcdef";
 
     #[test]
     fn reads_the_same_key_however_the_file_was_saved() {
@@ -87,7 +94,11 @@ mod tests {
             format!("\n\u{feff}# a file that was appended\n\u{a0}{KEY}\u{200b} \t").into_bytes(),
             [b"# caf\xe9 in Latin-1 # \"quoted\"\n", KEY.as_bytes()].concat(),
         ] {
-            assert_eq!(keys(&bytes, ""), (vec![KEY.to_owned()], None), "{bytes:?}");
+            assert_eq!(
+                find_keys(&bytes, &[]),
+                (vec![KEY.to_owned()], None),
+                "{bytes:?}"
+            );
         }
     }
 
@@ -96,13 +107,28 @@ mod tests {
         for key in [
             "a key with spaces in it",
             "Correct-Horse-Battery, of course",
+            "my fleet passphrase 2027-01-05-production",
+            "Xk3pQ9vLm2Zr8TbW4n,Yc7!hD5@sF1",
             "//3456789abcdef+123==",
             "it's#a\"key;with,punctuation'",
             "keyabcdefghijklmnopqrstuvwxyz=",
             "clé de la flotte d’été",
         ] {
-            assert_eq!(keys(key.as_bytes(), ""), (vec![key.to_owned()], None));
+            assert_eq!(find_keys(key.as_bytes(), &[]), (vec![key.to_owned()], None));
         }
+    }
+
+    /// Reads a file with a comment and `line`, in which `$` stands for the key.
+    fn read(line: &str, in_use: &[&str]) -> (Vec<String>, String) {
+        let text = format!("# keys\r\n{}", line.replace('$', KEY));
+        let in_use = Vec::from_iter(in_use.iter().map(ToString::to_string));
+        let (keys, problem) = find_keys(text.as_bytes(), &in_use);
+        let problem = problem.expect(line);
+        assert!(
+            problem.starts_with("line 2 ") && !problem.contains("0123"),
+            "{problem}"
+        );
+        (keys, problem)
     }
 
     #[test]
@@ -111,27 +137,59 @@ mod tests {
             ("\"$\"", "quotes"),
             ("'$',", "quotes"),
             ("“$”", "quotes"),
-            ("$ # old", "comment after"),
-            ("$\t#old", "comment after"),
-            ("// the old key: $", "looks like a comment"),
-            ("; the old key: $", "looks like a comment"),
+            ("[\"$\", \"fedcba9876543210\"]", "quotes"),
+            ("$ # old", "a comment"),
+            ("$\t#old", "a comment"),
+            ("$# old", "a comment"),
             ("export IMQ_FLEET_KEY=$", "name before"),
-            ("key: $", "name before"),
+            ("KEY1=\"$\"", "name before"),
+            ("secret: $", "name before"),
             ("$,fedcba9876543210", "more than a key"),
             ("$;", "more than a key"),
             ("$ // old", "more than a key"),
             ("- $", "more than a key"),
             ("\0$", "not text"),
+            ("ï»¿$", "not text"),
         ] {
-            let text = format!("# keys\r\n{}", line.replace('$', KEY));
-            let (new, problem) = keys(text.as_bytes(), "");
-            let problem = problem.expect(line);
-            assert!(new.is_empty() && problem.starts_with("line 2 "), "{line}");
+            let (keys, problem) = read(line, &[]);
             assert!(
-                problem.contains(cause) && !problem.contains("0123"),
-                "{problem}"
+                keys.is_empty() && problem.contains(cause),
+                "{line}: {problem}"
             );
-            assert_eq!(keys(text.as_bytes(), KEY).0, [KEY], "{line}");
+            assert_eq!(read(line, &[KEY]).0, [KEY], "{line}");
         }
+    }
+
+    #[test]
+    fn a_comment_is_never_a_key_and_revokes_the_one_in_it() {
+        for line in [
+            "// $",
+            "; $ was stolen",
+            "//production-fleet-keys",
+            "/** production keys */",
+            "<!-- production keys -->",
+            "rem production fleet keys",
+            "-----BEGIN FLEET KEY-----",
+            "[imqueue-fleet-keys]",
+        ] {
+            let (keys, problem) = read(line, &[KEY]);
+            assert!(keys.is_empty() && problem.contains("comment"), "{line}");
+        }
+    }
+
+    #[test]
+    fn an_edit_keeps_the_keys_in_use_that_come_before_any_comment() {
+        const NEW: &str = "fedcba9876543210";
+        for (line, expected) in [
+            ("$#old", &[KEY][..]),
+            ("$\\nanother-key-0123456789", &[KEY]),
+            ("fedcba9876543210,$", &[NEW, KEY]),
+            ("fedcba9876543210 # replaces $", &[NEW]),
+        ] {
+            assert_eq!(read(line, &[KEY, NEW]).0, expected, "{line}");
+        }
+        let longer = [KEY.to_owned(), format!("{KEY}-2")];
+        let rotated = find_keys(longer[1].as_bytes(), &longer);
+        assert_eq!(rotated, (vec![longer[1].clone()], None));
     }
 }

@@ -3,14 +3,14 @@
 //! Every relayed copy arrives over loopback, so the relay labels it with its original's arrival.
 //! See "The relay" in `docs/protocol.md` for the format.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
 use imqueue_membership::{Datagram, Origin, trim_end};
 
 use crate::arrival::Arrival;
 use crate::interfaces::Interfaces;
-use crate::loopback::LOOPBACK_GROUP;
+use crate::loopback::{LOOPBACK_GROUP, is_relayed};
 
 use super::reader::Received;
 
@@ -45,8 +45,7 @@ impl<'a> Original<'a> {
             && interfaces.is_over_loopback(&arrival);
         let (bytes, arrival) = match is_sent_to_group.then(|| read_label(bytes)) {
             Some(Some(original)) => original,
-            // Only 127.0.0.1 is an announcer. NAT can give a copy any other source.
-            Some(None) if source.ip() != Ipv4Addr::LOCALHOST => (bytes, from_broker(bytes, source)),
+            Some(None) if is_relayed(source) => (bytes, from_broker(bytes, source)),
             _ => (bytes, arrival),
         };
         let origin = Origin {
@@ -194,7 +193,10 @@ mod tests {
         assert!(!traced.origin.is_broadcast && !traced.origin.is_this_host);
         assert_eq!(traced.origin.sender, IpAddr::from([10, 0, 1, 3]));
 
-        let announced = trace(UP, arrival("127.0.0.1:5", LOOPBACK_GROUP.into(), 1));
-        assert!(announced.origin.is_broadcast && announced.origin.is_this_host);
+        // NAT can give a local announcer any of this host's addresses.
+        for source in ["127.0.0.1:5", "10.0.1.7:5"] {
+            let announced = trace(UP, arrival(source, LOOPBACK_GROUP.into(), 1));
+            assert!(announced.origin.is_broadcast && announced.origin.is_this_host);
+        }
     }
 }
