@@ -104,6 +104,11 @@ class CommandProcess {
         }).finally(() => this.#waiters.delete(check));
     }
 
+    /** Resolves with the exit code, or null if a signal killed the child. */
+    get exited() {
+        return this.#closed.then(([code]) => code);
+    }
+
     signal(name) {
         this.#child.kill(name);
     }
@@ -111,8 +116,7 @@ class CommandProcess {
     /** Asks the child to shut down gracefully and resolves with its exit code. */
     async end() {
         this.#child.send({ type: 'end' }, ignoreSendError);
-        const [code] = await this.#closed;
-        return code;
+        return this.exited;
     }
 
     /** Kills the child if it is still running and waits for it to exit. */

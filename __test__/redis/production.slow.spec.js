@@ -11,21 +11,12 @@ const { createInterface } = require('node:readline');
 const { startFleet } = require('../../lib/testing/index.js');
 const { freePort } = require('../support/ports.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
-const { EXAMPLE, MODULES, compileExample } = require('../support/production-example.js');
+const { EXAMPLE, compileExample } = require('../support/production-example.js');
 const { monotonicNow, waitFor } = require('../../harness/wait.js');
 const { ROOT } = require('../support/repository.js');
 
 const CALL_INTERVAL_MS = 50;
 const HANDLER_MS = 1500;
-
-const RPC_VERSION = require(join(MODULES, '@imqueue/rpc/package.json')).version;
-const HAS_DRAIN = RPC_VERSION.localeCompare('3.8', 'en', { numeric: true }) >= 0;
-
-/**
- * Only for an rpc that has no `drain`. The docs use 20 s, to allow for slower handlers, but every
- * exit takes the full timeout.
- */
-const SHUTDOWN_TIMEOUT_MS = HAS_DRAIN ? undefined : 4000;
 
 /** The site cuts off longer lines of code. */
 const MAX_COLUMNS = 80;
@@ -55,7 +46,6 @@ describe('the production example', () => {
                 ...process.env,
                 DISABLE_CLUSTER_MANAGER: '1',
                 REDIS_CLUSTER: fleet.brokers.map(({ address }) => address).join(),
-                IMQ_SHUTDOWN_TIMEOUT: SHUTDOWN_TIMEOUT_MS,
                 ...env,
             },
             stdio: ['pipe', 'pipe', 'ignore'],
@@ -130,23 +120,6 @@ describe('the production example', () => {
         children.forEach(child => child.kill('SIGKILL'));
         await Promise.all(children.map(child => child.exited));
         await fleet.stop();
-    });
-
-    // The installed rpc may ignore these options, so check what the service's constructor gets.
-    it("turns on rpc's drain", async () => {
-        const stub = `export class Orders {
-            constructor({ drain, drainTimeout }) {
-                console.log(JSON.stringify({ drain, drainTimeout }));
-            }
-            start() {}
-        }`;
-
-        fs.cpSync(join(directory, 'service.js'), join(directory, 'stub', 'service.js'));
-        fs.writeFileSync(join(directory, 'stub', 'orders.js'), stub);
-        const service = start('stub/service.js', { PROBES_PORT: await freePort() });
-        const [line] = await once(service.lines, 'line');
-
-        expect(JSON.parse(line)).toEqual({ drain: true, drainTimeout: 20_000 });
     });
 
     it('exits cleanly on SIGTERM before it is ready', async () => {

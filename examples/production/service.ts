@@ -7,12 +7,24 @@ const [manager] = clusterOptions({
     concurrency: 50,
     skipLateCalls: true,
 }).clusterManagers;
-const options = {
+const service = new Orders({
     clusterManagers: [manager],
     password: process.env.REDIS_PASSWORD ?? '',
-    drain: true,
-    drainTimeout: 20_000,
-};
+});
+
+async function shutDown() {
+    try {
+        await manager.shutdown({ signal: AbortSignal.timeout(20_000) });
+    } catch (error) {
+        console.error(error);
+        process.exitCode = 1;
+    }
+    process.exit();
+}
+
+// Replace rpc's listeners, which exit after a second.
+process.removeAllListeners('SIGTERM').on('SIGTERM', shutDown);
+process.removeAllListeners('SIGINT').on('SIGINT', shutDown);
 
 serveProbes(manager).listen(process.env.PROBES_PORT ?? 9465);
-await new Orders(options).start();
+await service.start();

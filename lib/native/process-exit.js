@@ -11,6 +11,7 @@
 // 1. `onSignal` checks whether other code is listening for the signal, as rpc does. If so, that
 //    code owns the shutdown, and decides when to stop and destroy the queues and when to exit.
 //    Steps 3 to 5 still apply. By default, rpc destroys its queue and exits with 0 a second later.
+//    Our docs have users replace that with `manager.shutdown()` (../shutdown.js).
 //    If the other code raises the signal again when it's done, as NestJS does, we continue with
 //    step 2. If it does nothing, each queue that's still reading logs a warning.
 // 2. Otherwise, each queue stops reading, waits up to IMQ_SHUTDOWN_TIMEOUT for its handlers, and is
@@ -69,9 +70,7 @@ const REPEAT_MS = 1000;
 const IGNORED_AFTER_MS = 3000;
 
 /** Appended to warnings about messages that will run again because the process didn't wait. */
-const SHUTDOWN_ADVICE =
-    'To shut down a worker, call stop(), wait for the handlers to return, and then call ' +
-    'destroy() or exit from setImmediate(), so that their results are recorded first';
+const SHUTDOWN_ADVICE = 'To let handlers finish first, await manager.shutdown() outside of them';
 
 /**
  * @typedef {object} ExitHooks - a transport's callbacks for exits and uncaught exceptions
@@ -296,6 +295,7 @@ function isExiting() {
 }
 
 module.exports = {
+    EXIT_TIMEOUT_MS,
     SHUTDOWN_ADVICE,
     hasReceivedSignal,
     hideFromShutdownHooks,

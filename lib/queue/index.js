@@ -88,6 +88,12 @@ class Queue {
         });
         this.#builder = new MessageBuilder(imq, pool, this.#handle);
         this.#watchListeners();
+        pool.shutdown.queues.add(this);
+    }
+
+    /** How many calls and jobs are being handled. */
+    get runningCount() {
+        return this.#running.count;
     }
 
     /**
@@ -120,7 +126,7 @@ class Queue {
         if (this.#state !== 'destroyed') {
             this.#setState('stopped');
         }
-        this.#updateReader();
+        this.updateReader();
         await Promise.all(this.#closing);
         return this.#imq;
     }
@@ -132,7 +138,7 @@ class Queue {
      */
     async destroy() {
         this.#setState('destroyed');
-        this.#updateReader();
+        this.updateReader();
         this.#closeSubscriber();
         const closed = this.#handle.close(this.#closing);
 
@@ -140,6 +146,11 @@ class Queue {
             this.#trackClosing(closed);
         }
         await Promise.all(this.#closing);
+        this.#running.whenIdle().then(() => {
+            if (!this.#handle.transport) {
+                this.#pool.shutdown.queues.delete(this);
+            }
+        });
     }
 
     /**
@@ -286,7 +297,7 @@ class Queue {
         if (typeof handler === 'function') {
             receiver.handlers.push(handler);
         }
-        this.#updateReader();
+        this.updateReader();
         const { firstDiscovery } = this.#pool;
 
         await Promise.all([ready, firstDiscovery]);
@@ -301,7 +312,7 @@ class Queue {
     async unsubscribe() {
         const closed = this.#closeSubscriber();
 
-        this.#updateReader();
+        this.updateReader();
         await closed;
     }
 
@@ -376,7 +387,7 @@ class Queue {
         if (this.#reader && !this.#isReplyQueue) {
             const line =
                 `${this.#imq.name} is still taking messages after ${signal}. Another listener ` +
-                'is handling that signal and needs to call stop() or exit';
+                'is handling that signal and needs to call manager.shutdown()';
 
             this.#pool.logger.report('warn', 'signalIgnored', line);
         }
@@ -389,21 +400,30 @@ class Queue {
         this.#state = state;
     }
 
+    /** A destroyed queue can be opened again. */
+    #open() {
+        this.#pool.shutdown.queues.add(this);
+        return this.#handle.open();
+    }
+
     #openAndStart() {
-        const transport = this.#handle.open();
+        const transport = this.#open();
 
         this.#setState('started');
-        this.#updateReader();
+        this.updateReader();
         return transport;
     }
 
     /**
      * Opens or closes the reader, so that we only read while the queue is started and has a
-     * `message` listener. Also updates whether the queue counts toward `manager.isReady`.
+     * `message` listener. During a shutdown, only replies are read. Also updates whether the queue
+     * counts toward `manager.isReady`.
      */
-    #updateReader() {
+    updateReader() {
         const { transport } = this.#handle;
-        const shouldRead = this.#state === 'started' && this.#imq.listenerCount('message') > 0;
+        const mayRead = this.#isReplyQueue || !this.#pool.shutdown.hasBegun;
+        const shouldRead =
+            mayRead && this.#state === 'started' && this.#imq.listenerCount('message') > 0;
 
         if (this.#state === 'started' || (this.#state === 'new' && this.#subscriber)) {
             this.#pool.startedQueues.add(this);
@@ -463,7 +483,7 @@ class Queue {
                 this.#imq.on(event, this.#onListenerChange);
             }
         }
-        this.#updateReader();
+        this.updateReader();
     };
 
     /** Node.js emits `newListener` before adding the listener, so we have to defer the check. */
@@ -472,9 +492,8 @@ class Queue {
     };
 
     #openSubscriber(/** @type {string} */ channel) {
-        const transport = this.#handle.open();
-        const isAwaited = awaitedResults(this.#pool.settings);
-        const receiver = new Subscriber(++lastId, channel, this.#reportError, isAwaited);
+        const transport = this.#open();
+        const receiver = new Subscriber(++lastId, channel, this.#reportError, this.#pool);
 
         debug('queue %s: subscribing to %s', this.#key, channel);
         const ready = transport.openReceiver(receiver, requestId =>

@@ -2,6 +2,7 @@
 
 const { inEmptyContext } = require('../util/user-code.js');
 const { parseJson } = require('./packet.js');
+const { awaitedResults } = require('./settings.js');
 
 /** @import { Receiver, ReportError } from '../native/types.js' */
 
@@ -14,6 +15,7 @@ const { parseJson } = require('./packet.js');
 class Subscriber {
     #isAwaited;
     #reportError;
+    #shutdown;
     /** @type {Function[]} */
     handlers = [];
 
@@ -21,13 +23,14 @@ class Subscriber {
      * @param {number} id - identifies this receiver to the transport
      * @param {string} channel - the channel name, without the prefix
      * @param {ReportError} reportError
-     * @param {import('./settings.js').IsAwaited} isAwaited
+     * @param {import('../transport/pool.js').TransportPool} pool
      */
-    constructor(id, channel, reportError, isAwaited) {
+    constructor(id, channel, reportError, { settings, shutdown }) {
         this.id = id;
         this.channel = channel;
-        this.#isAwaited = isAwaited;
+        this.#isAwaited = awaitedResults(settings);
         this.#reportError = reportError;
+        this.#shutdown = shutdown;
     }
 
     /** @type {Receiver['onError']} */
@@ -43,11 +46,22 @@ class Subscriber {
                 const result = inEmptyContext(() => handler(parseJson(payload)));
 
                 if (this.#isAwaited(result)) {
-                    result.then(undefined, this.#onHandlerFailed);
+                    this.#waitFor(result);
                 }
             } catch (error) {
                 this.#onHandlerFailed(error);
             }
+        }
+    }
+
+    async #waitFor(/** @type {Promise<unknown>} */ result) {
+        this.#shutdown.runningEvents += 1;
+        try {
+            await result;
+        } catch (error) {
+            this.#onHandlerFailed(error);
+        } finally {
+            this.#shutdown.runningEvents -= 1;
         }
     }
 

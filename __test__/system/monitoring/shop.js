@@ -134,7 +134,6 @@ class Shop {
             env: {
                 ...process.env,
                 FLEET_PORT: this.fleet.port,
-                IMQ_SHUTDOWN_TIMEOUT: 3000,
                 PROBES_PORT: port,
             },
             stdio: ['pipe', 'pipe', 'ignore'],

@@ -435,7 +435,7 @@ for (const [name, [exit, runsAgain]] of Object.entries(EXITS)) {
             const exited = once(child, 'exit');
             const output = (await child.stdout.toArray()).join('');
             const isWarned =
-                /runs? again\. To shut down a worker, call stop\(\).*from setImmediate/.test(
+                /runs? again\. To let handlers finish first, await manager\.shutdown\(\)/.test(
                     output,
                 );
 

@@ -7,6 +7,7 @@
 const { NativeBridge } = require('../../../native/bridge.js');
 const { loadBinding } = require('../../../native/load.js');
 const { MAX_MESSAGE_BYTES } = require('../../../queue/packet.js');
+const { Shutdown } = require('../../../shutdown.js');
 const { CallStats } = require('../../../transport/call-stats.js');
 const { TransportPool } = require('../../../transport/pool.js');
 const { errorText } = require('../../../util/error-text.js');
@@ -52,6 +53,7 @@ async function checkHandshake({ address, endpoint }, { password, tls, username }
             onCircuit() {},
             onFailed() {},
             readEnv: () => process.env,
+            shutdown: new Shutdown(),
         });
         const options = /** @type {any} */ ({ password, tls: tls?.options ?? true, username });
         const transport = pool.get('imq:doctor', options);
