@@ -31,12 +31,12 @@ const POLL_MS = 5;
  * since a queue can still be at work after `manager.destroy()`.
  */
 class Shutdown {
-    #isFinished = false;
     #isInterrupted = false;
     /** @type {Promise<void> | undefined} */
     #result;
     /** Once this is set, only rpc clients' reply queues may read. */
     hasBegun = false;
+    isFinished = false;
     /** The queues that aren't destroyed, or still have work. @type {Set<ShutdownQueue>} */
     queues = new Set();
     /** How many event handlers have returned a promise that's still pending. */
@@ -56,9 +56,9 @@ class Shutdown {
 
     /** Forgets a shutdown that has finished, so that a restarted manager's queues can read. */
     reset() {
-        if (this.#isFinished) {
+        if (this.isFinished) {
             this.#result = undefined;
-            this.hasBegun = this.#isFinished = this.#isInterrupted = false;
+            this.hasBegun = this.isFinished = this.#isInterrupted = false;
         }
     }
 
@@ -78,7 +78,7 @@ class Shutdown {
         );
 
         await manager.destroy();
-        this.#isFinished = true;
+        this.isFinished = true;
         if (unfinished !== undefined) {
             const count = `${unfinished} unfinished message${unfinished === 1 ? '' : 's'}`;
             const failed = failure ? `, and ${failure.message}` : '';

@@ -111,6 +111,10 @@ class Queue {
                 validate.mismatch('the queue name', 'a non-empty string', this.#imq.name),
             );
         }
+        // It would keep the process alive, but never read.
+        if (this.#pool.shutdown.isFinished && !this.#isReplyQueue) {
+            throw new Error(`cannot start ${this.#imq.name}: its manager has been shut down`);
+        }
         const transport = this.#openAndStart();
 
         await (this.#reader?.ready ??

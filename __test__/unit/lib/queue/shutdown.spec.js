@@ -168,6 +168,14 @@ describe('manager.shutdown()', () => {
         await expect(shutdown).rejects.toMatchObject({ unfinished: 0 });
     });
 
+    it("rejects start() on a queue that it has ended, and doesn't reconnect", async () => {
+        const { manager, natives, queue } = await startQueue();
+
+        await isStillPending(manager.shutdown());
+        await expect(queue.start()).rejects.toThrow('its manager has been shut down');
+        expect(natives).toHaveLength(1);
+    });
+
     it('resolves without queues, and lets a later queue restart the manager', async () => {
         const { createQueue, manager, natives } = setUp();
         const first = manager.shutdown();
