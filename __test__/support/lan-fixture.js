@@ -58,7 +58,9 @@ function createFixture(hosts, defaults) {
             keep({ close: () => api.end() });
             const { env } = await api.waitForEvent(({ event }) => event === 'listening');
             for (const pod of pods) {
-                await api.call('setPod', { ip: prefix + pod, name: `pod-${pod}` });
+                const ip = Array.isArray(pod) ? pod : prefix + pod;
+
+                await api.call('setPod', { ip, name: `pod-${pod}` });
             }
             return { env, within: await api.call('inPod', []) };
         },

@@ -114,9 +114,9 @@ class KubernetesApi {
     }
 
     /** Responds with a plain-text 429, like an overloaded API server. */
-    throttle(verb) {
+    throttle(verb, seconds = 1) {
         this.#break(verb, response => {
-            response.writeHead(429, { 'Retry-After': 1, 'Content-Type': 'text/plain' });
+            response.writeHead(429, { 'Retry-After': seconds, 'Content-Type': 'text/plain' });
             response.end('Too many requests, please try again later.\n');
         });
     }

@@ -11,10 +11,11 @@ class PodStore extends EventEmitter {
      * Adds or replaces a running pod.
      *
      * @param {string} name
-     * @param {{ ip: string, labels?: Record<string, string> }} pod
+     * @param {{ ip: string | string[], labels?: Record<string, string> }} pod
      */
     set(name, { ip, labels = {} }) {
-        const status = { phase: 'Running', podIP: ip, podIPs: [{ ip }] };
+        const podIPs = [ip].flat().map(one => ({ ip: one }));
+        const status = { phase: 'Running', podIP: podIPs[0].ip, podIPs };
         const pod = { metadata: { labels, name }, status };
 
         this.#record(this.#pods.has(name) ? 'MODIFIED' : 'ADDED', pod);

@@ -76,6 +76,55 @@ describeHosts('hosts with IPv6', () => {
         expect(await workload.finish()).toMatchObject({ duplicates: 0, unanswered: [] });
     }, 90_000);
 
+    /** Resolves with the addresses of the brokers that the service's host hears. */
+    async function heardBrokers() {
+        const within = fixture.lan.within(SERVICE);
+        const { stdout } = await runCli(['brokers', '--json', '--wait', 4], { within });
+
+        return JSON.parse(stdout).brokers.map(({ address }) => address);
+    }
+
+    it.each([
+        ['no IPv4 address', []],
+        [
+            'a link-local one for outgoing IPv4',
+            ['addr add 169.254.172.2/22 dev eth0', 'route add default via 169.254.172.1'],
+        ],
+    ])('announce brokers with %s, among dual-stack hostNetwork pods', async (_, setup) => {
+        HOSTS.forEach(host => fixture.lan.addIpv6(host, { removesIpv4: true }));
+        for (const line of setup) {
+            await Promise.all([MODULE, SIDECAR].map(host => run(host, 'ip', ...line.split(' '))));
+        }
+        // Their IPv6 addresses have no route either, and sort before the service's.
+        const nodes = Array.from({ length: 12 }, (_, id) => [`10.9.0.${id + 1}`, `fd09::${id}`]);
+        const inPod = await fixture.kubernetes(KUBERNETES, [...nodes, SERVICE], 'fd77::');
+
+        await fixture.sidecar(SIDECAR, ['kubernetes'], inPod);
+        await fixture.redis(SIDECAR);
+        await fixture.redis(MODULE, { ...inPod, module: 'unicaster.so' });
+        expect(await heardBrokers()).toEqual(['[fd77::2]:6379', '[fd77::3]:6379']);
+    });
+
+    it('announce a stable address rather than a temporary one', async () => {
+        fixture.lan.addIpv6(SERVICE, { removesIpv4: true });
+        await run(
+            UNICAST,
+            'sh',
+            '-ec',
+            `echo 2 > /proc/sys/net/ipv6/conf/eth0/use_tempaddr
+            echo 0 > /proc/sys/net/ipv6/conf/eth0/dad_transmits
+            ip addr add fd77::4/64 dev eth0 nodad mngtmpaddr`,
+        );
+        await waitFor(async () => {
+            const { stdout } = await run(UNICAST, 'ip', 'route', 'get', 'fd77::1');
+
+            return /src fd77::(?!4 )/.test(stdout);
+        });
+        await fixture.redis(UNICAST);
+        await fixture.sidecar(UNICAST, ['unicast', '--to', '[fd77::1]']);
+        expect(await heardBrokers()).toEqual(['[fd77::4]:6379']);
+    });
+
     it("receive each IPv4 and IPv6 datagram once, alongside core's manager", async () => {
         HOSTS.forEach(host => fixture.lan.addIpv6(host, { removesIpv4: false }));
         const [core] = await fixture.lan.listen([1], {}, { script: 'core-listen-process.js' });

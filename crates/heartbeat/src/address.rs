@@ -2,10 +2,10 @@
 
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use imqueue_membership::join_host_port;
-use imqueue_udp::{InterfaceAddress, interface_addresses};
+use imqueue_udp::{InterfaceAddress, interface_addresses, source_address};
 use socket2::{Domain, Socket, Type};
 use thiserror::Error;
 
@@ -108,6 +108,12 @@ fn broadcasting(
 pub fn address_towards(service: SocketAddr, selection: &Selection) -> Result<IpAddr, AddressError> {
     match source_address(service) {
         Err(error) => Err(AddressError::NoRoute(format!("{service}: {error}"))),
+        // Some IPv6 clusters give each pod such an address, for outgoing IPv4 traffic only.
+        Ok(own) if is_link_local(own) && !is_link_local(service.ip()) && selection.0.is_empty() => {
+            Err(AddressError::NoRoute(format!(
+                "{service} cannot reach {own}"
+            )))
+        }
         Ok(IpAddr::V4(own)) if selection.allows(own) => Ok(own.into()),
         Ok(own) if own.is_loopback() => Err(AddressError::Loopback(own)),
         Ok(own @ IpAddr::V6(_)) => Ok(own),
@@ -121,19 +127,43 @@ pub fn address_towards(service: SocketAddr, selection: &Selection) -> Result<IpA
     }
 }
 
-/// Returns the source address that this host would use to reach `destination`. Nothing is sent.
+/// Like [`address_towards`], for the first of `hosts` that works, preferring IPv4. Returns `None` if
+/// there are no hosts.
 ///
 /// # Errors
 ///
-/// Fails if there's no route to `destination`.
-pub fn source_address(destination: SocketAddr) -> io::Result<IpAddr> {
-    let any: IpAddr = match destination {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+/// Fails if none of them works.
+pub fn address_towards_any(
+    hosts: &[IpAddr],
+    port: u16,
+    selection: &Selection,
+) -> Result<Option<IpAddr>, AddressError> {
+    /// How many hosts of each family go first, so that an IPv6 cluster doesn't always have to try
+    /// every IPv4 address that its nodes have.
+    const HEAD_START: usize = 10;
+
+    let first = |is_family: fn(&IpAddr) -> bool| {
+        let family = hosts.iter().filter(move |host| is_family(host));
+        family.take(HEAD_START)
     };
-    let socket = UdpSocket::bind((any, 0))?;
-    socket.connect(destination)?;
-    Ok(socket.local_addr()?.ip())
+    let mut failure = None;
+    for host in first(IpAddr::is_ipv4)
+        .chain(first(IpAddr::is_ipv6))
+        .chain(hosts)
+    {
+        match address_towards((*host, port).into(), selection) {
+            Ok(own) => return Ok(Some(own)),
+            Err(error) => failure = Some(error),
+        }
+    }
+    failure.map_or(Ok(None), Err)
+}
+
+fn is_link_local(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    }
 }
 
 /// Whether anything is listening on a local TCP address.

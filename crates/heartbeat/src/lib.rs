@@ -17,8 +17,8 @@ mod selection;
 pub mod settings;
 
 pub use address::{
-    Address, AddressError, PortStatus, address_towards, broadcast_addresses, port_status,
-    source_address,
+    Address, AddressError, PortStatus, address_towards, address_towards_any, broadcast_addresses,
+    port_status,
 };
 pub use announcer::{LogLine, RedisAnnouncer, broker_id};
 pub use health::{HealthStatus, RESPONSE_TIMEOUT};

@@ -1,13 +1,19 @@
 //! Queries the Kubernetes API for pods using the `kube` client.
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
+use http::Response;
+use http::header::RETRY_AFTER;
 use kube::api::{ListParams, WatchParams};
+use kube::client::ClientBuilder;
 use kube::core::{self, WatchEvent};
 use kube::{Client, Config};
 use tokio::time::timeout;
+use tower::util::MapResponseLayer;
 
 use crate::failure::{Failure, Verb};
 use crate::options::{ApiServer, PodsOptions, is_label};
@@ -26,6 +32,8 @@ struct Session {
     client: Client,
     namespace: String,
     timeout: Duration,
+    /// The last response's `Retry-After` header in seconds, or 0.
+    retry_after: Arc<AtomicU32>,
 }
 
 /// Pods per request. A single pod can be 50 KB of JSON.
@@ -121,8 +129,18 @@ impl Session {
         // Otherwise, kube silently retries for up to an hour if the API asks it to back off.
         config.default_retry = false;
         config.connect_timeout = Some(options.timeout);
+        let builder = ClientBuilder::try_from(config).map_err(|error| Failure::account(&error))?;
+        let retry_after = Arc::<AtomicU32>::default();
+        let recorded = Arc::clone(&retry_after);
+        let record = MapResponseLayer::new(move |response: Response<_>| {
+            let header = response.headers().get(RETRY_AFTER);
+            let seconds = header.and_then(|value| value.to_str().ok()?.parse().ok());
+            recorded.store(seconds.unwrap_or(0), Relaxed);
+            response
+        });
         Ok(Self {
-            client: Client::try_from(config).map_err(|error| Failure::account(&error))?,
+            client: builder.with_layer(&record).build(),
+            retry_after,
             namespace,
             timeout: options.timeout,
         })
@@ -138,7 +156,10 @@ impl Session {
         request: impl Future<Output = kube::Result<T>>,
     ) -> Result<T, Failure> {
         match timeout(self.timeout, request).await {
-            Ok(answer) => answer.map_err(|error| Failure::from_kube(error, verb, &self.namespace)),
+            Ok(answer) => answer.map_err(|error| {
+                Failure::from_kube(error, verb, &self.namespace)
+                    .with_retry_after(self.retry_after.load(Relaxed))
+            }),
             Err(_) => Err(Failure::TimedOut(self.timeout)),
         }
     }

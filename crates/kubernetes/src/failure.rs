@@ -93,13 +93,20 @@ impl Failure {
                 let seconds = status
                     .details
                     .map_or(0, |details| details.retry_after_seconds);
-                // A 429 usually asks for a 1-second delay, but in a header that kube doesn't
-                // expose.
-                let seconds = if code == 429 { seconds.max(1) } else { seconds };
-                let delay = Duration::from_secs(seconds.into()).min(MAX_RETRY_AFTER);
-                Self::status(code, message, (!delay.is_zero()).then_some(delay))
+                Self::status(code, message).with_retry_after(seconds)
             }
         }
+    }
+
+    /// Adds a delay that the API asked for, in a response's header or body. The longest one counts.
+    pub(crate) fn with_retry_after(mut self, seconds: u32) -> Self {
+        if let Self::Status { retry_after, .. } = &mut self
+            && seconds > 0
+        {
+            let delay = Duration::from_secs(seconds.into()).min(MAX_RETRY_AFTER);
+            *retry_after = Some(delay).max(*retry_after);
+        }
+        self
     }
 
     /// Wraps an error from loading the service account.
@@ -108,13 +115,13 @@ impl Failure {
     }
 
     /// Converts an API error other than 401 or 403.
-    pub(crate) fn status(code: u16, message: String, retry_after: Option<Duration>) -> Self {
+    pub(crate) fn status(code: u16, message: String) -> Self {
         match code {
             410 => Self::Expired(message),
             _ => Self::Status {
                 code,
                 message,
-                retry_after,
+                retry_after: None,
             },
         }
     }

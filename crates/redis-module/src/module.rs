@@ -193,14 +193,19 @@ fn is_protected(server: &Server<'_>) -> bool {
 }
 
 /// Whether Redis is rejecting writes because it couldn't save to disk. That's always the case after
-/// a failed AOF write. After a failed snapshot, it depends on `stop-writes-on-bgsave-error` and
-/// `save`.
+/// a failed AOF write, unless the AOF has since been turned off. After a failed snapshot, it depends
+/// on `stop-writes-on-bgsave-error` and `save`. `INFO` keeps reporting both errors regardless.
 fn rejects_writes(server: &Server<'_>) -> bool {
-    let fields = [c"rdb_last_bgsave_status", c"aof_last_write_status"];
-    let [rdb, aof] = server.info(c"persistence", fields);
+    let fields = [
+        c"rdb_last_bgsave_status",
+        c"aof_last_write_status",
+        c"aof_enabled",
+    ];
+    let [rdb, aof, has_aof] = server.info(c"persistence", fields);
     let needs_snapshots = || {
         server.config(c"stop-writes-on-bgsave-error").as_deref() == Some("yes")
             && server.config(c"save").is_some_and(|save| !save.is_empty())
     };
-    aof.as_deref() == Some("err") || (rdb.as_deref() == Some("err") && needs_snapshots())
+    (aof.as_deref() == Some("err") && has_aof.as_deref() == Some("1"))
+        || (rdb.as_deref() == Some("err") && needs_snapshots())
 }

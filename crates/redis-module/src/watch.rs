@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use imqueue_common::{Level, spawn_without_signals};
 use imqueue_heartbeat::{
     Address, AddressError, HealthStatus, LogLine, PortStatus, RESPONSE_TIMEOUT, RedisAnnouncer,
-    Selection, address_towards, broadcast_addresses, port_status,
+    Selection, address_towards_any, broadcast_addresses, port_status,
 };
 use imqueue_membership::Scheme;
 use imqueue_udp::Destination;
@@ -318,9 +318,6 @@ impl AnnouncerThread {
 
     /// Returns the addresses where services can reach this Redis.
     fn addresses(&self, port: u16, is_protected: bool) -> Result<Vec<Address>, AddressError> {
-        /// If none of the first few hosts has a route, assume that the rest don't either.
-        const MAX_HOSTS_TRIED: usize = 10;
-
         let own: Vec<_> = match self.audience {
             // Broadcast on loopback only, so that other hosts don't discover it.
             Audience::Networks if is_protected && self.selection.0.is_empty() => {
@@ -333,15 +330,8 @@ impl AnnouncerThread {
                     .collect()
             }
             Audience::Hosts => {
-                let hosts = self.hosts.iter().take(MAX_HOSTS_TRIED);
-                let towards =
-                    |host: &IpAddr| address_towards((*host, self.port).into(), &self.selection);
-                let found = hosts.map(towards).reduce(Result::or);
-                found
-                    .transpose()?
-                    .map(|own| (own, None))
-                    .into_iter()
-                    .collect()
+                let own = address_towards_any(&self.hosts, self.port, &self.selection)?;
+                Vec::from_iter(own.map(|own| (own, None)))
             }
         };
         let (open, closed): (Vec<_>, Vec<_>) = own

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::ReceiverKind;
 use crate::admission::Admission;
 use crate::broker::Broker;
-use crate::start_timeout::StartTimeout;
+use crate::start_timeout::{StartBackoff, StartTimeout};
 
 pub(crate) struct Receiver {
     pub(crate) id: u32,
@@ -43,6 +43,7 @@ pub(crate) struct Link {
     /// other brokers, so a service that's keeping up doesn't appear to be behind on one that just
     /// joined.
     pub(crate) empty_at: Cell<Option<Instant>>,
+    pub(crate) start_backoff: RefCell<StartBackoff>,
     /// Canceled once the first connection attempt succeeds or fails.
     pub(crate) ready: CancellationToken,
     /// Canceled when the link's task exits.

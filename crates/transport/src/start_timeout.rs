@@ -30,18 +30,34 @@ pub(crate) struct StartTimeout {
     last_sample: Duration,
     /// When the event loop last finished a batch.
     progress_at: Time,
-    /// Extends the timeout while the event loop is too slow to start anything in time. Without it,
-    /// a process that computes in long slices would requeue every message. Every missed batch
-    /// counts, since brokers that alternate turns always overlap each other's batches.
-    backoff: Duration,
+}
+
+/// Extends the timeout while the event loop is too slow to start one broker's batches in time.
+/// Without it, a process that computes in long slices would requeue every message.
+///
+/// Each broker has its own, since a near one's batches can fit between two slices while a far one's
+/// never do.
+#[derive(Debug, Default)]
+pub(crate) struct StartBackoff {
+    length: Duration,
+    started_at: Time,
+    /// Only set once the queue has been empty, because requeuing a batch and reading it again can
+    /// take any time.
+    expires_at: Option<Time>,
+}
+
+impl StartBackoff {
+    pub(crate) fn on_empty_queue(&mut self) {
+        self.expires_at = Some(self.started_at + self.length);
+    }
 }
 
 impl StartTimeout {
     /// When to requeue the rest of a batch. It's pushed back whenever another batch finishes.
-    pub(crate) fn deadline(&self, offered_at: Time) -> Time {
+    pub(crate) fn deadline(&self, backoff: &StartBackoff, offered_at: Time) -> Time {
         let since = offered_at.max(self.progress_at);
-        match since < self.progress_at + self.backoff {
-            true => since + self.backoff.max(self.timeout()),
+        match backoff.expires_at.is_none_or(|expiry| offered_at < expiry) {
+            true => since + backoff.length.max(self.timeout()),
             false => since + self.timeout(),
         }
     }
@@ -52,15 +68,21 @@ impl StartTimeout {
     }
 
     /// Records a finished batch. `was_missed` means that none of its messages started in time.
-    pub(crate) fn on_batch_done(&mut self, offered_at: Time, was_missed: bool, now: Time) {
+    pub(crate) fn on_batch_done(
+        &mut self,
+        backoff: &mut StartBackoff,
+        offered_at: Time,
+        was_missed: bool,
+        now: Time,
+    ) {
         let sample = self.elapsed(offered_at, now);
         let previous = std::mem::replace(&mut self.progress_at, now);
         let waited = now - offered_at;
-        let is_still_slow = !self.backoff.is_zero() && waited > self.timeout();
-        self.backoff = if was_missed || is_still_slow {
-            2 * waited
-        } else {
-            Duration::ZERO
+        let is_still_slow = !backoff.length.is_zero() && waited > self.timeout();
+        *backoff = StartBackoff {
+            length: 2 * waited * u32::from(was_missed || is_still_slow),
+            started_at: now,
+            expires_at: None,
         };
 
         // One stall can hold up a batch from every broker, but must only count once in the average.
@@ -96,30 +118,39 @@ mod tests {
         let mut timeout = StartTimeout::default();
         for duration in durations {
             let now = timeout.progress_at;
-            timeout.on_batch_done(now, false, now + ms(duration));
+            timeout.on_batch_done(&mut StartBackoff::default(), now, false, now + ms(duration));
         }
         timeout
     }
 
+    /// Records a missed batch, and returns its broker's backoff.
+    fn miss(timeout: &mut StartTimeout, offered_at: u64, now: u64) -> StartBackoff {
+        let mut backoff = StartBackoff::default();
+        timeout.on_batch_done(&mut backoff, ms(offered_at), true, ms(now));
+        backoff
+    }
+
+    fn next_wait_with(timeout: &StartTimeout, backoff: &StartBackoff) -> Duration {
+        timeout.deadline(backoff, timeout.progress_at) - timeout.progress_at
+    }
+
     fn next_wait(timeout: &StartTimeout) -> Duration {
-        timeout.deadline(timeout.progress_at) - timeout.progress_at
+        next_wait_with(timeout, &StartBackoff::default())
     }
 
     #[test]
     fn one_stall_across_eight_brokers_barely_raises_the_timeout() {
         let mut timeout = after([10; 50].into_iter().chain([1000]));
-        for _ in 0..7 {
-            timeout.on_batch_done(ms(600), true, ms(1500));
-        }
-        timeout.on_batch_done(ms(1500), false, ms(1510));
-        assert!(next_wait(&timeout) < ms(65));
+        let mut backoffs = [(); 7].map(|()| miss(&mut timeout, 600, 1500));
+        timeout.on_batch_done(&mut backoffs[0], ms(1500), false, ms(1510));
+        assert!(next_wait_with(&timeout, &backoffs[0]) < ms(65));
     }
 
     #[test]
     fn missed_batch_extends_the_timeout_even_if_another_finished_in_the_meantime() {
         let mut timeout = after([1; 100]);
-        timeout.on_batch_done(ms(50), true, ms(250));
-        assert_eq!(next_wait(&timeout), ms(400));
+        let backoff = miss(&mut timeout, 50, 250);
+        assert_eq!(next_wait_with(&timeout, &backoff), ms(400));
     }
 
     #[test]
@@ -139,17 +170,21 @@ mod tests {
 
     #[test]
     fn progress_on_another_batch_postpones_the_deadline() {
-        assert_eq!(after([10; 4]).deadline(ms(0)), ms(90));
+        let deadline = after([10; 4]).deadline(&StartBackoff::default(), ms(0));
+        assert_eq!(deadline, ms(90));
     }
 
     #[test]
     fn missed_batch_extends_the_timeout_temporarily() {
         let mut timeout = StartTimeout::default();
-        timeout.on_batch_done(ms(0), true, ms(2000));
-        assert_eq!(next_wait(&timeout), ms(4000));
-        assert_eq!(timeout.deadline(ms(60_000)), ms(60_050));
+        let mut backoff = miss(&mut timeout, 0, 2000);
+        assert_eq!(timeout.deadline(&backoff, ms(60_000)), ms(64_000));
 
-        timeout.on_batch_done(ms(2000), false, ms(2001));
-        assert_eq!(next_wait(&timeout), MIN_TIMEOUT);
+        backoff.on_empty_queue();
+        assert_eq!(next_wait_with(&timeout, &backoff), ms(4000));
+        assert_eq!(timeout.deadline(&backoff, ms(60_000)), ms(60_050));
+
+        timeout.on_batch_done(&mut backoff, ms(2000), false, ms(2001));
+        assert_eq!(next_wait_with(&timeout, &backoff), MIN_TIMEOUT);
     }
 }

@@ -53,6 +53,7 @@ mod key_lines;
 mod listen;
 mod log;
 mod loopback;
+mod route;
 mod thread;
 
 pub use announce::{Announcer, AnnouncerOptions, AnnouncerStats, DEFAULT_PORT, Destination};
@@ -62,3 +63,4 @@ pub use key_file::{KeyFile, KeyFileError};
 pub use listen::{Batch, Listener, ListenerOptions, ListenerStats};
 pub use log::{LogCode, LogRecord};
 pub use loopback::is_relayed;
+pub use route::source_address;

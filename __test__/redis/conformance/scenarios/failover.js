@@ -157,6 +157,50 @@ exports['failover: a lease connection leaves the replica that a proxy sent it to
     { args: QUICK_SYNC },
 );
 
+for (const role of ['leases', 'reader']) {
+    exports[`failover: a ${role} connection leaves a writable replica, and no job repeats`] =
+        scenario(
+            async (world, primary, replica) => {
+                const proxy = await TcpProxy.start(primary);
+
+                world.defer(() => proxy.close());
+                await replicate(replica, primary);
+                await replica.call('CONFIG', 'SET', 'replica-read-only', 'no');
+                useList(world, [`127.0.0.1:${proxy.port}`], { atLeastOnce: true });
+                await world.queue({ brokers: [primary] });
+                await world.connected([primary], ':leases:');
+                proxy.moveTo(replica);
+                proxy.reset(`:${role}:`);
+                await world.expectMatch(
+                    'the cause is logged',
+                    () => world.warnings,
+                    /not the primary: this connection reached a replica/,
+                );
+                proxy.moveTo(primary);
+                await world.push(primary, 100);
+                await world.expect('every job runs', () => world.lost === 0);
+                await world.expectEqual('every lease is acknowledged', () => leases(world), []);
+                await world.connected([primary], `:${role}:`);
+            },
+            { args: QUICK_SYNC },
+        );
+}
+
+exports['failover: a writable replica works if every connection uses it'] = scenario(
+    async (world, primary, replica) => {
+        await replicate(replica, primary);
+        await replica.call('CONFIG', 'SET', 'replica-read-only', 'no');
+        useList(world, [replica.address], { atLeastOnce: true });
+        await world.queue({ brokers: [replica] });
+        await world.connected([replica], ':leases:');
+        await world.push(replica, 100);
+        await world.expect('every job runs', () => world.lost === 0);
+        await world.expectEqual('every lease is acknowledged', () => leases(world), []);
+        world.checkNoMatch('no connection is refused', world.warnings, /not the primary/);
+    },
+    { args: QUICK_SYNC },
+);
+
 exports["failover: a dead worker's job is recovered while new connections only reach a replica"] =
     scenario(
         async (world, primary, replica) => {

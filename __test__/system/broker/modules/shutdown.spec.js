@@ -97,7 +97,7 @@ describeModules("a module in a Redis that's busy or shutting down", () => {
         await expect(broker.call('SET', 'changed', '2')).rejects.toThrow('MISCONF');
     });
 
-    it("pauses heartbeats while Redis can't write its AOF", async () => {
+    it("pauses heartbeats while Redis can't write its AOF, until that's turned off", async () => {
         // Simulate a full disk by limiting files to 512 KB.
         const limit = ['sh', '-c', 'trap "" XFSZ; ulimit -f 1024; exec "$@"', 'sh'];
         const config = ['--appendonly', 'yes'];
@@ -106,6 +106,9 @@ describeModules("a module in a Redis that's busy or shutting down", () => {
         await broker.call('SET', 'large', 'x'.repeat(1_000_000));
         const { at } = await broker.logged('it rejects writes');
         await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow('did not send');
+
+        await broker.call('CONFIG', 'SET', 'appendonly', 'no');
+        await fixture.recorder.up({ address: broker.address }, monotonicNow());
     });
 
     it("announces `down` while SHUTDOWN waits for a replica, and `up` if it's aborted", async () => {

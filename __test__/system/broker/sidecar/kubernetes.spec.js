@@ -153,6 +153,19 @@ describe('a sidecar in a Kubernetes cluster', () => {
         },
     );
 
+    it('waits as long as a 429 asks it to', async () => {
+        api.setPod('web-1', { ip: '127.0.0.2' });
+        api.throttle('all', 4);
+        const startedAt = monotonicNow();
+        const { sidecar } = await start();
+        await sidecar.logged(/returned 429/);
+        api.restore();
+
+        const { at } = await fixture.recorder.up({}, 0, 15_000);
+        expect(at - startedAt).toBeGreaterThanOrEqual(4000);
+        expect(api.count('list')).toBe(2);
+    });
+
     it('resumes an interrupted watch, and only counts pods that match --selector', async () => {
         const setPod = (number, app) =>
             api.setPod(`pod-${number}`, { ip: `127.0.0.${number}`, labels: { app } });

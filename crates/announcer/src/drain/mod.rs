@@ -6,7 +6,7 @@
 //! 2. *Stage* the queues by renaming their keys, since core 2.x's manager deletes queues on `down`.
 //! 3. Write the key that makes the sidecar or module announce `down`.
 //! 4. Move batches (`turns.rs`), scan, and stage new messages. Repeat this *pass* until Redis is
-//!    empty and no more messages arrive.
+//!    empty and no more messages arrive. A snapshot of the keys has the last word.
 //! 5. Write the key that tells rpc clients the drain succeeded, and give them a moment to see it.
 //!
 //! The broker being drained is the *source*, and the others are *targets*. A batch is only deleted
@@ -19,6 +19,7 @@ mod list;
 mod peers;
 mod plan;
 mod report;
+mod scan;
 mod source;
 mod target;
 mod turns;
@@ -331,7 +332,15 @@ impl Drain {
         let quiet_for = self.last_arrival.elapsed();
         let has_arrivals = self.scan(false).await?;
         self.source.stage(&mut self.plan.moves).await?;
-        moved.map(|()| !has_arrivals && self.plan.is_done(quiet_for))
+        moved?;
+        if has_arrivals || !self.plan.is_done(quiet_for) {
+            return Ok(false);
+        }
+        let keys = scan::snapshot(&mut self.source, self.scan_time).await?;
+        let clients = self.source.clients().await?;
+        let prefixes = &self.options.prefixes;
+        let snapshot = Plan::new(keys, clients.as_deref(), prefixes, Reclaim::None);
+        Ok(self.plan.is_confirmed_by(&snapshot))
     }
 
     /// Scans the source and rebuilds the plan. Returns whether any new messages arrived.
@@ -354,7 +363,7 @@ impl Drain {
             Reclaim::None
         };
         self.peers.refresh(&self.source.run_id);
-        let keys = self.source.scan(measure).await?;
+        let keys = scan::scan(&mut self.source, measure).await?;
         let clients = self.source.clients().await?;
         let stats = self.source.write_stats().await?;
         self.plan = Plan::new(keys, clients.as_deref(), &self.options.prefixes, reclaim);

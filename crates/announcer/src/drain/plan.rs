@@ -198,7 +198,20 @@ impl Plan {
     /// Whether the drain is done. `quiet_for` is how long the source had gone without arrivals when
     /// this plan's scan started.
     pub(super) fn is_done(&self, quiet_for: Duration) -> bool {
-        self.moves.is_empty() && self.running.is_empty() && quiet_for >= QUIET_PERIOD
+        self.is_empty() && quiet_for >= QUIET_PERIOD
+    }
+
+    /// Whether a later snapshot shows that this plan's scan missed nothing.
+    ///
+    /// A snapshot has no samples, so a key that looks foreign there may hold messages, and takes
+    /// another scan. That doesn't apply once we know of foreign keys: the drain fails anyway, and
+    /// their application may never stop creating more.
+    pub(super) fn is_confirmed_by(&self, snapshot: &Self) -> bool {
+        snapshot.is_empty() && (snapshot.foreign.is_empty() || !self.foreign.is_empty())
+    }
+
+    fn is_empty(&self) -> bool {
+        self.moves.is_empty() && self.running.is_empty()
     }
 }
 
@@ -392,6 +405,17 @@ mod tests {
             destination("imq:A:reader:pid:8:host:api", Reclaim::None).unwrap(),
             "imq:A"
         );
+    }
+
+    #[test]
+    fn snapshot_must_show_nothing_that_the_scan_could_have_missed() {
+        let with = |name| plan(name, false, None, Reclaim::None);
+        let (empty, shared) = (Plan::default(), with("cache:a"));
+        assert!(empty.is_confirmed_by(&empty) && shared.is_confirmed_by(&with("cache:b")));
+        assert!(!empty.is_confirmed_by(&with("shop:A")));
+        for name in ["imq:A", LEASE] {
+            assert!(!empty.is_confirmed_by(&with(name)) && !shared.is_confirmed_by(&with(name)));
+        }
     }
 
     #[test]

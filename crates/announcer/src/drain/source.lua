@@ -85,6 +85,22 @@ function steps.scan(cursor, measure)
   return { page[1], found }
 end
 
+-- Returns the name and type of every list and sorted set. Nothing can move while a script runs.
+function steps.snapshot()
+  local found = {}
+  for _, kind in ipairs({ 'list', 'zset' }) do
+    local cursor = '0'
+    repeat
+      local page = call('SCAN', cursor, 'COUNT', 1000, 'TYPE', kind)
+      for _, key in ipairs(page[2]) do
+        found[#found + 1] = { key, kind }
+      end
+      cursor = page[1]
+    until cursor == '0'
+  end
+  return found
+end
+
 -- Renames a key and adds the new name to the index. Consumers may have emptied it since the scan.
 function steps.stage(key, staged)
   if call('EXISTS', key) == 1 then

@@ -11,7 +11,7 @@ use thiserror::Error;
 use tracing::warn;
 use uuid::Uuid;
 
-use super::keys::{KeyType, is_message};
+use super::keys::KeyType;
 use super::plan::{Key, LEASE_OVERHEAD, Move, Origin, batch_cost};
 use crate::log;
 
@@ -160,6 +160,14 @@ impl Source {
     }
 
     async fn query<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T> {
+        self.query_within(RESPONSE_TIMEOUT, command).await
+    }
+
+    async fn query_within<T: FromRedisValue>(
+        &mut self,
+        limit: Duration,
+        command: &Cmd,
+    ) -> Result<T> {
         let request = async {
             let mut connection = match self.connection.take() {
                 Some(connection) => connection,
@@ -171,7 +179,7 @@ impl Source {
             }
             Ok(reply?)
         };
-        with_timeout(RESPONSE_TIMEOUT, request).await
+        with_timeout(limit, request).await
     }
 
     async fn connect(&mut self) -> Result<Connection> {
@@ -183,20 +191,31 @@ impl Source {
     }
 
     /// Runs a step from source.lua, renewing the lock first if it's due.
-    async fn step<T: FromRedisValue>(&mut self, args: impl ToRedisArgs) -> Result<T> {
+    pub(super) async fn step<T: FromRedisValue>(&mut self, args: impl ToRedisArgs) -> Result<T> {
+        self.long_step(Duration::ZERO, args).await
+    }
+
+    /// Runs a step that may keep Redis busy for `duration`.
+    pub(super) async fn long_step<T: FromRedisValue>(
+        &mut self,
+        duration: Duration,
+        args: impl ToRedisArgs,
+    ) -> Result<T> {
         if let Some((phase, at)) = self.published
             && at.elapsed() > RENEW_INTERVAL
         {
             self.lock(phase).await?;
         }
-        self.query(&script(args)).await
+        self.query_within(duration + RESPONSE_TIMEOUT, &script(args))
+            .await
     }
 
     /// Takes or renews the lock, and publishes the phase.
     pub(super) async fn lock(&mut self, phase: Phase) -> Result<()> {
-        // Our own buffers could be enough to make Redis evict a whole queue.
+        // Our own buffers could be enough to make Redis evict a whole queue, or the lock. Without
+        // the lock, recovery would requeue messages that we're moving.
         if self.published.is_none()
-            && self.evicts_queues()
+            && self.policy() != "noeviction"
             && let Err(error) = self.configure("maxmemory-policy", "noeviction").await
         {
             log::warn_once(&format!("cannot disable eviction: {error}"));
@@ -251,10 +270,12 @@ impl Source {
         Ok(())
     }
 
+    fn policy(&self) -> String {
+        self.baseline.get("maxmemory_policy").unwrap_or_default()
+    }
+
     fn evicts_queues(&self) -> bool {
-        self.baseline
-            .get::<String>("maxmemory_policy")
-            .is_some_and(|policy| policy.starts_with("allkeys"))
+        self.policy().starts_with("allkeys")
     }
 
     /// Fails if a restart or eviction, rather than the drain, may have emptied Redis.
@@ -291,48 +312,6 @@ impl Source {
                 .await?;
         }
         Ok(())
-    }
-
-    /// Finds all lists and sorted sets. With `measure`, it also gets their memory usage, which is
-    /// slower.
-    pub(super) async fn scan(&mut self, measure: bool) -> Result<Vec<Key>> {
-        type Found = (Vec<u8>, String, u64, u64, Option<(Vec<u8>, Vec<u8>)>);
-        let (mut keys, mut cursor) = (Vec::new(), 0);
-        loop {
-            let (next, page): (u64, Vec<Found>) = self.step(("scan", cursor, measure)).await?;
-            for (name, kind, len, bytes, sample) in page {
-                let (first, last) = match sample {
-                    Some(sample) => sample,
-                    None => self.step(("sample", &name, &kind)).await?,
-                };
-                keys.push(Key {
-                    // Core only writes UTF-8 names. Escape anything else, colons included, so that
-                    // it's never mistaken for a queue.
-                    name: String::from_utf8(name).unwrap_or_else(|error| {
-                        error
-                            .as_bytes()
-                            .escape_ascii()
-                            .to_string()
-                            .replace(':', r"\x3a")
-                    }),
-                    key_type: if kind == "list" {
-                        KeyType::List
-                    } else {
-                        KeyType::SortedSet
-                    },
-                    len,
-                    bytes,
-                    has_messages: is_message(&first) && is_message(&last),
-                });
-            }
-            cursor = next;
-            if cursor == 0 {
-                // SCAN can return a key twice.
-                keys.sort_by(|a, b| a.name.cmp(&b.name));
-                keys.dedup_by(|a, b| a.name == b.name);
-                return Ok(keys);
-            }
-        }
     }
 
     /// Lists the services' connections, or returns `None` if `CLIENT LIST` is forbidden.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use imqueue_common::lookup_host;
 use imqueue_heartbeat::{
     Address, AddressError, HealthStatus, PortStatus, Selection, address_towards,
-    broadcast_addresses, port_status, source_address,
+    broadcast_addresses, port_status,
 };
 use imqueue_membership::is_loopback_host;
-use imqueue_udp::Destination;
+use imqueue_udp::{Destination, source_address};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

@@ -46,9 +46,9 @@ const CHUNK_BYTES: usize = 128 * 1024;
 /// The input buffer never reserves more than this multiple of the bytes that have arrived.
 const MAX_RESERVE_FACTOR: usize = 8;
 
-/// The string size limit for connections that don't read messages. It fits a CLIENT LIST of about
-/// 20,000 clients.
-pub(crate) const MAX_CONTROL_STRING_BYTES: usize = 8_000_000;
+/// The string size limit for connections that don't read messages. It fits a CLIENT LIST of
+/// 20,000 clients at 800 bytes each. On Redis 8.8, a reader in a pod takes about 550.
+pub(crate) const MAX_CONTROL_STRING_BYTES: usize = 16_000_000;
 
 /// The string size limit until the handshake completes.
 const MAX_HANDSHAKE_STRING_BYTES: usize = 256 * 1024;

@@ -5,8 +5,6 @@
 //! later reply by one. We therefore follow the AUTH with a HELLO, which marks where its reply ends.
 //! Unlike PING, HELLO can't be forbidden by an ACL, and works while Redis is busy or can't save.
 
-use imqueue_redis::RedisErrorKind::{PasswordNotNeeded, PasswordWrong};
-
 use crate::client::credentials::Token;
 use crate::client::resp::Reply;
 
@@ -49,21 +47,14 @@ impl PendingAuth {
                 self.first_reply = Some(reply);
                 None
             }
-            // If we recognize neither, the first may have been the HELLO's, and this one another
-            // command's.
+            // Any other reply may belong to the next command, if Redis dropped the AUTH's reply or
+            // a proxy dropped the HELLO's.
             Some(first) => Some(AuthOutcome {
-                is_in_step: is_auth_reply(&first) || is_hello_reply(&reply),
+                is_in_step: is_hello_reply(&reply),
                 reply: first,
             }),
         }
     }
-}
-
-/// Whether this is a reply that Redis never gives to our HELLO.
-fn is_auth_reply(reply: &Reply) -> bool {
-    reply.as_str() == Some("OK")
-        || reply.is_error(PasswordWrong)
-        || reply.is_error(PasswordNotNeeded)
 }
 
 /// Whether this reply can only be HELLO's: either the server's properties, or an error that quotes

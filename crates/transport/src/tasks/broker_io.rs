@@ -66,9 +66,39 @@ impl Broker {
         role: &str,
     ) -> io::Result<Connection> {
         let (mut connection, info) = self.connect(context, queue, role, &cmd("INFO")).await?;
-        match replica_rejection(context, &mut connection, &info).await? {
-            Some(rejection) => Err(not_the_primary(&rejection)),
-            None => Ok(connection),
+        if let Some(rejection) = replica_rejection(context, &mut connection, &info).await? {
+            return Err(not_the_primary(&rejection));
+        }
+        if is_replica(&info) {
+            self.check_is_writers_redis(&info)?;
+        }
+        Ok(connection)
+    }
+
+    /// Opens a reader's connection, and returns it with the reply to `CLIENT ID`. Fails if a proxy
+    /// sends it to a replica. Readers are many, so this avoids a full `INFO`.
+    pub(crate) async fn open_reader(
+        &self,
+        context: &Context,
+        queue: &str,
+        role: &str,
+    ) -> io::Result<(Connection, Reply)> {
+        let first = command("CLIENT", "ID");
+        let (mut connection, id) = self.connect(context, queue, role, &first).await?;
+        let allows_info = self.run_id.borrow().is_some();
+        if allows_info && is_replica(&ask(&mut connection, &command("INFO", "replication")).await?)
+        {
+            self.check_is_writers_redis(&ask(&mut connection, &command("INFO", "server")).await?)?;
+        }
+        Ok((connection, id))
+    }
+
+    /// A writable replica accepts every command, but the primary never hears of them. It only
+    /// works if all connections use it.
+    fn check_is_writers_redis(&self, replica_info: &Reply) -> io::Result<()> {
+        match replica_info.info_field("run_id") == self.run_id.borrow().as_deref() {
+            true => Ok(()),
+            false => Err(not_the_primary("this connection reached a replica")),
         }
     }
 
@@ -309,12 +339,21 @@ async fn replica_rejection(
     }
     // Try a write: INFO may be forbidden, a replica may be writable, and a cluster primary may not
     // own our slots.
-    connection.send(&probe(context));
-    let reply = within(HANDSHAKE_TIMEOUT, "not ready", connection.reply()).await?;
+    let reply = ask(connection, &probe(context)).await?;
     Ok(reply
         .error()
         .filter(|error| is_not_primary(error))
         .map(Into::into))
+}
+
+/// Runs a command on a connection that's still being set up.
+async fn ask(connection: &mut Connection, command: &Cmd) -> io::Result<Reply> {
+    connection.send(command);
+    within(HANDSHAKE_TIMEOUT, "not ready", connection.reply()).await
+}
+
+fn is_replica(info: &Reply) -> bool {
+    info.info_field("role") == Some("slave")
 }
 
 fn not_the_primary(rejection: &str) -> io::Error {

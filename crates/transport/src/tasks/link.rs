@@ -1,6 +1,6 @@
 //! Maintains a reader's or subscriber's connection to one broker.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::mem;
 use std::rc::Rc;
 
@@ -15,7 +15,7 @@ use super::{reader, subscription};
 use crate::ReceiverKind;
 use crate::api::log_code::LogCode;
 use crate::broker::Broker;
-use crate::client::connection::{command, describe};
+use crate::client::connection::describe;
 use crate::context::Context;
 use crate::receiver::{Link, Receiver};
 use crate::tasks::broker_io::{Backoff, STABLE_AFTER};
@@ -28,6 +28,7 @@ impl Receiver {
             redis_lost: broker.redis_lost.borrow().clone(),
             is_reading: Cell::new(false),
             empty_at: self.empty_at.clone(),
+            start_backoff: RefCell::default(),
             ready: CancellationToken::new(),
             done: CancellationToken::new(),
         });
@@ -96,10 +97,7 @@ impl Receiver {
             ReceiverKind::Subscriber(_) => "subscription",
         };
         let open = async || match &self.kind {
-            ReceiverKind::Reader(_) => {
-                let first = command("CLIENT", "ID");
-                broker.connect(context, &self.queue, role, &first).await
-            }
+            ReceiverKind::Reader(_) => broker.open_reader(context, &self.queue, role).await,
             ReceiverKind::Subscriber(channel) => {
                 subscription::open(context, broker, &self.queue, role, channel).await
             }

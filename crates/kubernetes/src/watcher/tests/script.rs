@@ -145,8 +145,8 @@ pub(super) fn forbidden(verb: Verb) -> Failure {
     }
 }
 
-pub(super) fn status(code: u16, retry_after: Option<u64>) -> Failure {
-    Failure::status(code, "no".into(), retry_after.map(Duration::from_secs))
+pub(super) fn status(code: u16, retry_after: Option<u32>) -> Failure {
+    Failure::status(code, "no".into()).with_retry_after(retry_after.unwrap_or(0))
 }
 
 /// Creates a watcher for a scripted API, and a log of its requests and events.

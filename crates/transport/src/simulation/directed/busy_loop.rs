@@ -8,6 +8,9 @@ const TURNS: usize = 24;
 /// A batch takes two turns to start, and may be missed once before the timeout has adapted.
 const MAX_TURNS_WITHOUT_A_START: usize = 4;
 
+/// The round trip to a broker that `is_slow`, in milliseconds.
+const FAR_ROUND_TRIP: u64 = 200;
+
 /// When the event loop starts computing.
 #[derive(Clone, Copy, Debug)]
 enum Onset {
@@ -84,6 +87,36 @@ impl BusyLoop {
         longest
     }
 
+    /// Computes in slices with short rests between them, in which only a near broker can answer.
+    /// The last broker is far away. Returns the most slices in a row in which nothing started from
+    /// one of the brokers.
+    fn longest_starvation(mut self, rest: u64) -> usize {
+        let count = self.fleet.brokers.len();
+        self.fleet.brokers[count - 1].server.is_slow.set(true);
+        self.fleet.run(1000);
+        for (broker, name) in self.fleet.brokers.iter().zip(BROKERS) {
+            broker.push(QUEUE, &vec![name; 10 * BACKLOG]);
+        }
+
+        let (mut stalls, mut longest) = (vec![0; count], 0);
+        for _ in 0..TURNS {
+            stalls.iter_mut().for_each(|stall| *stall += 1);
+            self.fleet.is_blocked = true;
+            self.fleet.run(self.slice);
+            self.fleet.is_blocked = false;
+            for _ in 0..rest / TICK {
+                self.fleet.run(TICK);
+                let started = self.fleet.started_packets();
+                for (stall, name) in stalls.iter_mut().zip(BROKERS) {
+                    *stall *= usize::from(!started.contains(&name));
+                }
+                self.finish_handlers();
+            }
+            longest = stalls.iter().copied().fold(longest, usize::max);
+        }
+        longest
+    }
+
     /// Does nothing if there's no such broker.
     fn add_backlog(&self, broker: usize) {
         if let Some(broker) = self.fleet.brokers.get(broker) {
@@ -148,6 +181,23 @@ fn assert_no_stall(brokers: usize, slice: u64) {
     }
 }
 
+fn assert_no_starvation(brokers: usize, slice: u64, rest: u64) {
+    // A missed batch takes a round trip to requeue, and another to come back.
+    let limit = MAX_TURNS_WITHOUT_A_START + (2 * FAR_ROUND_TRIP).div_ceil(slice + rest) as usize;
+    for consumer in [Consumer::Default, Consumer::Paced, Consumer::Limited] {
+        let turns = BusyLoop::new(brokers, consumer, slice).longest_starvation(rest);
+        assert!(
+            turns <= limit,
+            "{turns} turns: {brokers} brokers, {slice} ms slices, {rest} ms rests, {consumer:?}"
+        );
+    }
+}
+
+#[test]
+fn near_brokers_backlog_does_not_starve_a_far_one() {
+    assert_no_starvation(2, 400, 60);
+}
+
 #[test]
 fn event_loop_that_always_blocks_for_long_still_gets_to_start_a_message() {
     assert_no_stall(3, 100);
@@ -167,10 +217,13 @@ fn busy_event_loop_also_starts_a_lone_message() {
 
 #[test]
 #[ignore = "slow: run `npm run test:simulation`"]
-fn busy_event_loop_starts_messages_with_any_number_of_brokers_and_any_slice() {
+fn busy_event_loop_starts_messages_with_any_number_of_brokers_any_slice_and_any_distance() {
     for brokers in 1..=BROKERS.len() {
         for slice in [30, 60, 100, 200, 500] {
             assert_no_stall(brokers, slice);
+            for rest in [20, 60] {
+                assert_no_starvation(brokers, slice, rest);
+            }
         }
     }
 }

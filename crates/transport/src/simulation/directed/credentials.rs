@@ -166,9 +166,9 @@ fn sender_confirms_exactly_the_jobs_that_were_stored_after_a_rejected_renewal() 
 }
 
 #[test]
-fn unfamiliar_error_from_hello_only_closes_the_connection_if_auth_is_in_doubt_too() {
+fn unfamiliar_error_from_hello_closes_the_connection_whatever_auth_returned() {
     // An idle writer gets both replies.
-    for (rejection, connections) in [(None, 1), (Some("WRONGPASS"), 1), (Some("ERR no"), 2)] {
+    for rejection in [None, Some("WRONGPASS"), Some("ERR no")] {
         let mut fleet = authenticated_fleet();
         fleet.brokers[0].reject("HELLO", "ERR not supported");
         rejection.inspect(|error| fleet.brokers[0].reject("AUTH", error));
@@ -176,8 +176,46 @@ fn unfamiliar_error_from_hello_only_closes_the_connection_if_auth_is_in_doubt_to
         fleet.brokers[0].answer("AUTH", "OK");
         fleet.run(1000);
         assert_eq!(fleet.brokers[0].server.dropped_auth_replies.get(), 0);
-        assert_eq!(fleet.brokers[0].received("CLIENT SETNAME"), connections);
+        assert_eq!(fleet.brokers[0].received("CLIENT SETNAME"), 2);
     }
+}
+
+#[test]
+fn sender_never_confirms_a_refused_job_if_hello_gets_no_reply() {
+    let mut fleet = authenticated_fleet();
+    fleet.brokers[0].server.ignores_hello.set(true);
+    fleet.brokers[0].reject("LPUSH imq:Bad", "WRONGTYPE");
+    let mut refused = Vec::new();
+    for _ in 0..5000 / TICK {
+        let [bad, _good] = ["imq:Bad", QUEUE].map(|queue| {
+            fleet.send(Outgoing {
+                key: queue.into(),
+                ..tracked("a")
+            })
+        });
+        refused.push(bad);
+        fleet.run(TICK);
+    }
+    fleet.settle();
+    assert_eq!(fleet.brokers[0].received("HELLO"), 1);
+    assert!(!fleet.confirmed.iter().any(|job| refused.contains(job)));
+    assert_eq!(fleet.brokers[0].received("CLIENT SETNAME"), 2);
+}
+
+#[test]
+fn reader_loses_no_leased_job_if_hello_gets_no_reply() {
+    let mut fleet = authenticated_fleet();
+    fleet.read(QUEUE, unpaced(true));
+    fleet.brokers[0].server.ignores_hello.set(true);
+    let jobs = Vec::from_iter((0..5000 / TICK).map(|number| number.to_string()));
+    for packet in &jobs {
+        fleet.brokers[0].push(QUEUE, &[packet]);
+        fleet.run(TICK);
+    }
+    assert_eq!(fleet.brokers[0].received(NEW_READER), 2);
+    fleet.brokers[0].server.ignores_hello.set(false);
+    fleet.run(20_000);
+    assert_eq!(fleet.started.len(), jobs.len());
 }
 
 #[test]

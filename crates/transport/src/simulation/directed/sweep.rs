@@ -70,9 +70,9 @@ fn cleanup_deletes_only_matching_keys_that_had_no_owner_anywhere_for_a_minute() 
 }
 
 #[test]
-fn sweep_handles_19_000_connections_and_warns_if_there_are_too_many_to_list() {
-    const LINE_BYTES: usize = 400;
-    for (connections, requeued, warnings) in [(19_000, 1, 0), (21_000, 0, 1)] {
+fn sweep_handles_20_000_connections_and_warns_if_there_are_too_many_to_list() {
+    const LINE_BYTES: usize = 700;
+    for (connections, requeued, warnings) in [(20_000, 1, 0), (23_000, 0, 1)] {
         let mut fleet = Fleet::new(1, None);
         let list = CLIENTS.to_owned() + &"x".repeat(connections * LINE_BYTES);
         let lease = format!("{QUEUE}:worker:a:pid:3:host:b:{}", START_UNIX_MS + 60_000);

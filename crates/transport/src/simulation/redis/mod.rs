@@ -79,6 +79,8 @@ pub(super) struct Server {
     pub(super) pushes: Cell<usize>,
     /// How many rejections of AUTH were never sent.
     pub(super) dropped_auth_replies: Cell<usize>,
+    /// Whether HELLO gets no reply, as behind a faulty proxy.
+    pub(super) ignores_hello: Cell<bool>,
     /// Sees every command, and may reply in place of the model. Seeds don't use it.
     pub(super) interceptor: RefCell<Interceptor>,
     has_core_acl: bool,
@@ -108,6 +110,7 @@ impl Server {
             one_way_cut: Cell::new(None),
             pushes: Cell::new(0),
             dropped_auth_replies: Cell::new(0),
+            ignores_hello: Cell::new(false),
             interceptor: RefCell::new(Box::new(|_| None)),
             has_core_acl,
             history,
@@ -279,6 +282,7 @@ impl Server {
                     Some(Reply::Error(_)) if request[0] == "AUTH" && !output.is_empty() => {
                         self.dropped_auth_replies.update(|count| count + 1)
                     }
+                    Some(_) if request[0] == "HELLO" && self.ignores_hello.get() => {}
                     Some(reply) => encode(&reply, &mut output),
                     None => {
                         blocked_until =
