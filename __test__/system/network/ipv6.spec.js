@@ -96,7 +96,7 @@ describeHosts('hosts with IPv6', () => {
             await Promise.all([MODULE, SIDECAR].map(host => run(host, 'ip', ...line.split(' '))));
         }
         // Their IPv6 addresses have no route either, and sort before the service's.
-        const nodes = Array.from({ length: 12 }, (_, id) => [`10.9.0.${id + 1}`, `fd09::${id}`]);
+        const nodes = Array.from(Array(12).keys(), id => [`10.9.0.${id + 1}`, `fd09::${id}`]);
         const inPod = await fixture.kubernetes(KUBERNETES, [...nodes, SERVICE], 'fd77::');
 
         await fixture.sidecar(SIDECAR, ['kubernetes'], inPod);

@@ -191,7 +191,7 @@ mod tests {
     }
 
     fn status(code: u16) -> Failure {
-        Failure::status(code, "so it is".into(), None)
+        Failure::status(code, "so it is".into())
     }
 
     fn store(now: Instant) -> Store {
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn truncates_a_long_api_error_to_one_line() {
         let now = Instant::now();
-        let failure = Failure::status(500, "no\nway\n".repeat(1000), None);
+        let failure = Failure::status(500, "no\nway\n".repeat(1000));
         let line = text(Reporter::default().failed(now, &failure, &Store::new(None)));
         assert!(
             line.starts_with("the Kubernetes API returned 500: no way no way"),

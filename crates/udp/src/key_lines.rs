@@ -28,7 +28,7 @@ pub(crate) fn find_keys(bytes: &[u8], in_use: &[String]) -> (Vec<String>, Option
         };
         if let Some(cause) = cause {
             problem.get_or_insert_with(|| format!("line {number} {cause}"));
-            keys.extend(kept.into_iter().map(|key| key.to_string()));
+            keys.extend(kept.into_iter().map(ToString::to_string));
         } else if Keys::parse(line).1.is_some() {
             problem.get_or_insert_with(|| KeyError::Length(number).to_string());
         } else {
