@@ -182,8 +182,9 @@ fn assert_no_stall(brokers: usize, slice: u64) {
 }
 
 fn assert_no_starvation(brokers: usize, slice: u64, rest: u64) {
-    // A missed batch takes a round trip to requeue, and another to come back.
-    let limit = MAX_TURNS_WITHOUT_A_START + (2 * FAR_ROUND_TRIP).div_ceil(slice + rest) as usize;
+    // A missed batch takes four round trips: to read it, to finish the lease commands that are
+    // under way, to requeue it, and to read it again.
+    let limit = MAX_TURNS_WITHOUT_A_START + (4 * FAR_ROUND_TRIP).div_ceil(slice + rest) as usize;
     for consumer in [Consumer::Default, Consumer::Paced, Consumer::Limited] {
         let turns = BusyLoop::new(brokers, consumer, slice).longest_starvation(rest);
         assert!(
