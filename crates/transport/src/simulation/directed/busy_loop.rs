@@ -196,7 +196,7 @@ fn assert_no_starvation(brokers: usize, slice: u64, rest: u64) {
 
 #[test]
 fn near_brokers_backlog_does_not_starve_a_far_one() {
-    assert_no_starvation(2, 400, 60);
+    assert_no_starvation(2, 1000, 60);
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn busy_event_loop_starts_messages_with_any_number_of_brokers_any_slice_and_any_
     for brokers in 1..=BROKERS.len() {
         for slice in [30, 60, 100, 200, 500] {
             assert_no_stall(brokers, slice);
-            for rest in [20, 60] {
+            for rest in [20, 150] {
                 assert_no_starvation(brokers, slice, rest);
             }
         }
