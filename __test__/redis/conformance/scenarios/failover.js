@@ -186,6 +186,25 @@ for (const role of ['leases', 'reader']) {
         );
 }
 
+exports['failover: a writer leaves a writable replica once a reader finds the primary'] = scenario(
+    async (world, primary, replica) => {
+        const proxy = await TcpProxy.start(replica);
+
+        world.defer(() => proxy.close());
+        await replicate(replica, primary);
+        await replica.call('CONFIG', 'SET', 'replica-read-only', 'no');
+        useList(world, [`127.0.0.1:${proxy.port}`], { atLeastOnce: true });
+        await world.queue({ brokers: [replica] });
+        proxy.moveTo(primary);
+        proxy.reset(':reader:');
+        await world.connected([primary], ':writer');
+        await world.push(primary, 100);
+        await world.expect('every job runs', () => world.lost === 0);
+        await world.expectEqual('every lease is acknowledged', () => leases(world), []);
+    },
+    { args: QUICK_SYNC },
+);
+
 exports['failover: a writable replica works if every connection uses it'] = scenario(
     async (world, primary, replica) => {
         await replicate(replica, primary);

@@ -47,6 +47,10 @@ pub(crate) struct Broker {
     pub(crate) address: Cell<Option<SocketAddr>>,
     /// The `run_id` of the Redis that the writer last connected to. `None` if an ACL forbids INFO.
     pub(crate) run_id: RefCell<Option<String>>,
+    /// Whether that Redis is a writable replica.
+    pub(crate) writes_to_replica: Cell<bool>,
+    /// Tells a writer on a replica that another connection has reached a primary.
+    pub(crate) primary_found: Notify,
     /// Whether we're already using the same Redis under a different address.
     pub(crate) is_duplicate: Cell<bool>,
     /// Whether the source has reported that this broker is leaving the fleet.
@@ -133,6 +137,8 @@ impl Broker {
             server_name: RefCell::new(address.server_name),
             address: Cell::new(None),
             run_id: RefCell::default(),
+            writes_to_replica: Cell::new(false),
+            primary_found: Notify::new(),
             has_left: Cell::new(false),
             is_duplicate: Cell::new(false),
             probe_rejection: RefCell::default(),

@@ -69,9 +69,7 @@ impl Broker {
         if let Some(rejection) = replica_rejection(context, &mut connection, &info).await? {
             return Err(not_the_primary(&rejection));
         }
-        if is_replica(&info) {
-            self.check_is_writers_redis(&info)?;
-        }
+        self.check_is_writers_redis(&info)?;
         Ok(connection)
     }
 
@@ -86,19 +84,29 @@ impl Broker {
         let first = command("CLIENT", "ID");
         let (mut connection, id) = self.connect(context, queue, role, &first).await?;
         let allows_info = self.run_id.borrow().is_some();
-        if allows_info && is_replica(&ask(&mut connection, &command("INFO", "replication")).await?)
+        let replication = command("INFO", "replication");
+        if self.writes_to_replica.get()
+            || (allows_info && is_replica(&ask(&mut connection, &replication).await?))
         {
-            self.check_is_writers_redis(&ask(&mut connection, &command("INFO", "server")).await?)?;
+            self.check_is_writers_redis(&ask(&mut connection, &cmd("INFO")).await?)?;
         }
         Ok((connection, id))
     }
 
-    /// A writable replica accepts every command, but the primary never hears of them. It only
-    /// works if all connections use it.
-    fn check_is_writers_redis(&self, replica_info: &Reply) -> io::Result<()> {
-        match replica_info.info_field("run_id") == self.run_id.borrow().as_deref() {
-            true => Ok(()),
-            false => Err(not_the_primary("this connection reached a replica")),
+    /// A writable replica accepts every command, but the primary never hears of them. It only works
+    /// if all connections use it, so otherwise, the one that reached it has to reconnect.
+    fn check_is_writers_redis(&self, info: &Reply) -> io::Result<()> {
+        if info.info_field("run_id") == self.run_id.borrow().as_deref() {
+            Ok(())
+        } else if is_replica(info) {
+            Err(not_the_primary("this connection reached a replica"))
+        } else if self.writes_to_replica.get() {
+            self.primary_found.notify_waiters();
+            Err(not_the_primary(
+                "the connection for writes reached a replica",
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -124,6 +132,7 @@ impl Broker {
             let (mut connection, info) =
                 opened.map_err(|error| first_rejection.take().unwrap_or(error))?;
             let Some(rejection) = replica_rejection(context, &mut connection, &info).await? else {
+                self.writes_to_replica.set(is_replica(&info));
                 return Ok((connection, info.info_field("run_id").map(Into::into)));
             };
             first_rejection.get_or_insert_with(|| not_the_primary(&rejection));

@@ -220,6 +220,10 @@ impl Broker {
                 self.take_last_replies(context).await;
                 "its name has moved".into()
             }
+            () = self.primary_found.notified() => {
+                self.take_last_replies(context).await;
+                "it is a replica".into()
+            }
         };
         self.record_error(&cause);
         self.close_writer(context, &cause);
