@@ -1,16 +1,12 @@
 'use strict';
 
-const Table = require('cli-table3');
+const stringWidth = require('string-width');
 
 const { printable, sentence, statusLine } = require('./format.js');
 
 /** @typedef {import('./fleet/types.js').Snapshot} Snapshot */
 
-const BORDERS = ['top', 'bottom'].flatMap(side =>
-    ['', '-mid', '-left', '-right'].map(end => side + end),
-);
-const RULES = ['left', 'left-mid', 'mid', 'mid-mid', 'right', 'right-mid', 'middle'];
-const CHARS = Object.fromEntries([...BORDERS, ...RULES].map(name => [name, '']));
+const COLUMN_GAP = 2;
 
 /** Footnotes for the tables. Keep each line within 80 columns. */
 const BROKER_NOTES = ['BATCHES/S counts LPUSH commands. Each contains one or more messages.'];
@@ -93,18 +89,28 @@ function problemLines(/** @type {Pick<Snapshot, 'problems' | 'unknown'>} */ { pr
 }
 
 /**
- * @type {(rows: Record<string, string | number | null>[], width: number, head?: string[]) =>
- *     string[]}
+ * Aligns the rows under their keys, in as many columns as fit in `width`.
+ *
+ * @type {(rows: Record<string, string | number | null>[], width: number) => string[]}
  */
-function draw(rows, width, head = Object.keys(rows[0] ?? {})) {
-    const style = { border: [], head: [], 'padding-left': 0, 'padding-right': 2 };
-    const table = new Table({ chars: CHARS, head, style });
+function draw(rows, width) {
+    const lines = rows.length > 0 ? Array(rows.length + 1).fill('') : [];
+    let left = 0;
 
-    table.push(...rows.map(row => head.map(title => printable(String(row[title] ?? '?')))));
-    const lines = table.toString().match(/^.*\S/gm) ?? [];
-    const fits = head.length <= 1 || lines.every(line => line.length <= width);
+    for (const title of Object.keys(rows[0] ?? {})) {
+        const cells = [title, ...rows.map(row => printable(String(row[title] ?? '?')))];
+        const widths = cells.map(cell => stringWidth(cell));
+        const widest = widths.reduce((most, each) => Math.max(most, each));
 
-    return fits ? lines : draw(rows, width, head.slice(0, -1));
+        if (left > 0 && left + widest > width) {
+            break;
+        }
+        cells.forEach((cell, at) => {
+            lines[at] += cell + ' '.repeat(widest - widths[at] + COLUMN_GAP);
+        });
+        left += widest + COLUMN_GAP;
+    }
+    return lines.map(line => line.trimEnd());
 }
 
 module.exports = { brokerTable, deadLetterTable, noteLines, problemLines, queueTable };

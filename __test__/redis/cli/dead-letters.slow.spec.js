@@ -2,6 +2,7 @@
 
 const { Redis } = require('ioredis');
 
+const { readInfo } = require('../../../harness/info.js');
 const { encode } = require('../../../lib/queue/packet.js');
 const { exit, scenarios } = require('../../support/cli.js');
 
@@ -113,6 +114,33 @@ scenario(
     },
 );
 
+scenario('lists and requeues small dead letters in pages', async ({ brokers: [a], run }) => {
+    await bury(a, many(5000));
+    const { stdout } = await run(['dead-letters', '--json', '--limit', 5000]);
+    const ids = JSON.parse(stdout).deadLetters.map(({ id }) => Number(id));
+
+    expect(ids.toReversed()).toEqual([...Array(5000).keys()]);
+    expect(await run(['requeue', 'Orders'])).toEqual(exit(0, /Requeued 5000 /));
+    expect(await readInfo(a, 'total_reads_processed')).toBeLessThan(1000);
+});
+
+scenario('lists dead letters without EVAL', async ({ brokers: [a], run }) => {
+    await bury(a, many(3));
+    await a.call('ACL', 'SETUSER', 'default', '-eval');
+    expect((await run(['dead-letters'])).stdout).toMatch(
+        /\nOrders +2 .*\nOrders +1 .*\nOrders +0 /,
+    );
+});
+
+scenario('requeues every identical copy of an ID', async ({ brokers: [a], run }) => {
+    await bury(
+        a,
+        ['twice', 'x', 'twice', 'y'].map(id => packet(id)),
+    );
+    expect(await run(['requeue', 'Orders', '--id', 'twice'])).toEqual(exit(0, /Requeued 2 /));
+    expect(await oldestFirst(a, DEAD)).toEqual([packet('x'), packet('y')]);
+});
+
 scenario('lists 100 MB of dead letters with a 64 MB heap', async ({ brokers: [a], run }) => {
     const large = encode({ id: 'large', message: 'x'.repeat(5_000_000), from: 'Shop' }, {});
     const env = { NODE_OPTIONS: '--max-old-space-size=64' };
@@ -124,9 +152,11 @@ scenario('lists 100 MB of dead letters with a 64 MB heap', async ({ brokers: [a]
         DEAD,
         large,
     );
+    // Small ones come first, which says nothing about the size of the rest.
+    await bury(a, many(70));
     await a.call('CONFIG', 'SET', 'client-output-buffer-limit', 'normal 16mb 0 0');
     expect(await run(['dead-letters'], { env })).toEqual(
-        exit(0, /(Orders +large .*\n){20}Found 20 /),
+        exit(0, /(Orders +large .*\n){20}Found 90 /),
     );
 });
 

@@ -130,7 +130,8 @@ it.each([
 it.each(['requeue Q --id x', 'dead-letters Q'])(
     '"%s" blames a failing broker, not its arguments',
     async line => {
-        const fleet = await simulate({ data: [bury('x')], replies: { LRANGE: 'ERR \u202e' } });
+        const replies = { EVAL: 'ERR \u202e', LRANGE: 'ERR \u202e' };
+        const fleet = await simulate({ data: [bury('x')], replies });
 
         expect(await fleet.json(line)).toMatchObject({
             asked: 0,

@@ -95,8 +95,7 @@ class SimulatedBroker {
                 .on('pmessage', (...event) => client.emit('pmessage', ...event));
             args = args.map(channel => channel.replace('@0', `@${this.redis.options.db}`));
         }
-        const method = name === 'LRANGE' ? 'callBuffer' : 'call';
-        const reply = await (client.subscriber ?? this.redis)[method](
+        const reply = await (client.subscriber ?? this.redis).call(
             ...name.toLowerCase().split(' '),
             ...args,
         );
@@ -150,8 +149,8 @@ class SimulatedClient extends EventEmitter {
         return this.#broker.answer(this, name.toUpperCase(), args);
     }
 
-    lrangeBuffer(...args) {
-        return this.call('lrange', ...args);
+    async callBuffer(...args) {
+        return (await this.call(...args)).map(item => Buffer.from(item));
     }
 
     disconnect() {

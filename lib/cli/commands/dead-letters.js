@@ -23,12 +23,12 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
     const { asked, total } = result;
     const hint = total > limit ? ` Showing the first ${limit}. Raise --limit for more.` : '';
     const faults = problemLines(result);
-    const lines = [
+    const lines = () => [
         ...deadLetterTable(deadLetters),
         `Found ${plural(total, 'dead letter')} on ${plural(asked, 'broker')}.${hint}`,
         ...faults,
     ];
 
-    console.log(json ? printableJson({ deadLetters, ...result }) : lines.join('\n'));
+    console.log(json ? printableJson({ deadLetters, ...result }) : lines().join('\n'));
     return faults.length === 0 ? 0 : 1;
 };

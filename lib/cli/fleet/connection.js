@@ -174,12 +174,12 @@ class Connection {
     };
 
     /**
-     * Runs LRANGE and returns buffers, so that binary data stays intact.
+     * Runs a command and returns buffers, so that binary data stays intact.
      *
-     * @type {(key: string, start: number, stop: number) => Promise<any>}
+     * @type {(command: string, ...args: (string | number)[]) => Promise<any>}
      */
-    range = (key, start, stop) =>
-        this.#settle(this.client.lrangeBuffer(key, start, stop), 'LRANGE');
+    buffers = (command, ...args) =>
+        this.#settle(this.client.callBuffer(command.toLowerCase(), ...args), command);
 
     async ping() {
         // A Redis that can't save rejects PING but is still readable. Core's ACL also omits PING.

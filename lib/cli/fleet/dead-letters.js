@@ -16,23 +16,42 @@ const { error } = require('./problems.js');
  */
 const MAX_DEPTH = 1000;
 
-/** Requeues the dead letter in ARGV[1], or the oldest by default. Returns 0 if it's gone. */
-const REQUEUE = `${LUA_CALL}
-local dead, queue, missing = unpack(KEYS)
-local letter = ARGV[1] or call('LINDEX', dead, -1)
-if not letter or not call('LPOS', dead, letter, 'RANK', -1) then
-  return 0
+/** One round trip handles at most this many dead letters, and stops once it has this many bytes. */
+const [PAGE_LETTERS, PAGE_BYTES] = [100, 1_000_000];
+
+/** Returns a page of dead letters, starting at the negative index in ARGV[1]. */
+const READ = `${LUA_CALL}
+local page, room = {}, ${PAGE_BYTES}
+for index = ARGV[1], math.min(ARGV[1] + ${PAGE_LETTERS}, 0) - 1 do
+  local letter = room > 0 and call('LRANGE', KEYS[1], index, index)[1]
+  if not letter then
+    break
+  end
+  page[#page + 1], room = letter, room - #letter
 end
--- This no-op write lets the rest of the script run even if Redis is full.
-call('LREM', missing, 0, '')
--- Push before removing, since the push can fail and Redis doesn't roll back.
-call('LPUSH', queue, letter)
-return call('LREM', dead, -1, letter)`;
+return page`;
 
 /**
- * One queue's dead letters on one broker. Any that arrive after `length` was read are ignored. We
- * handle one per round trip, since each can be megabytes in size.
+ * Requeues up to ARGV[1] dead letters: the one in ARGV[2], or the oldest by default. Returns how
+ * many it found.
  */
+const REQUEUE = `${LUA_CALL}
+local dead, queue, missing = unpack(KEYS)
+local moved, room = 0, ${PAGE_BYTES}
+while moved < tonumber(ARGV[1]) and room > 0 do
+  local letter = ARGV[2] or call('LINDEX', dead, -1)
+  if not letter or not call('LPOS', dead, letter, 'RANK', -1) then
+    break
+  end
+  -- This no-op write lets the rest of the script run even if Redis is full.
+  call('LREM', missing, 0, '')
+  -- Push before removing, since the push can fail and Redis doesn't roll back.
+  call('LPUSH', queue, letter)
+  moved, room = moved + call('LREM', dead, -1, letter), room - #letter
+end
+return moved`;
+
+/** One queue's dead letters on one broker. Any that arrive after `length` was read are ignored. */
 class DeadLetterList {
     #connection;
     #keys;
@@ -49,35 +68,54 @@ class DeadLetterList {
     }
 
     /**
-     * Yields the dead letters, newest first. We index from the right, so pushing a new one or
-     * removing one that was already yielded doesn't shift the rest.
+     * Yields the dead letters, newest first. We index from the right, so pushing a new one doesn't
+     * shift the rest. Each can be megabytes in size, so without scripts, we read one at a time.
      *
      * @returns {AsyncGenerator<Buffer>}
      */
     async *read() {
-        for (let index = -this.length; index < 0; index++) {
-            yield* await this.#connection.range(this.#keys[0], index, index);
+        const [connection, [key]] = [this.#connection, this.#keys];
+        let allowsScripts = true;
+
+        for (let index = -this.length; index < 0;) {
+            /** @type {Buffer[] | undefined} */
+            const page = allowsScripts
+                ? await connection
+                      .buffers('EVAL', READ, 1, key, index)
+                      .catch(fault => (fault.isReply ? undefined : Promise.reject(fault)))
+                : undefined;
+
+            allowsScripts = page !== undefined;
+            yield* page ?? (await connection.buffers('LRANGE', key, index, index));
+            index += page?.length || 1;
         }
     }
 
     /** Requeues all dead letters, or just those with this ID. Yields the number moved per step. */
     async *requeue(/** @type {string | undefined} */ id) {
         if (id === undefined) {
-            for (let rest = this.length; rest > 0; rest--) {
-                yield await this.#move();
+            for (let rest = this.length, moved = 1; rest > 0 && moved > 0; rest -= moved) {
+                moved = await this.#move(Math.min(rest, PAGE_LETTERS));
+                yield moved;
             }
             return;
         }
+        const matches = [];
+
+        // Find them all first, since removing one can shift an identical copy.
         for await (const letter of this.read()) {
             if (idOf(letter) === id) {
-                yield await this.#move(letter);
+                matches.push(letter);
             }
+        }
+        for (const letter of matches) {
+            yield await this.#move(1, letter);
         }
     }
 
     /** @returns {Promise<number>} */
-    #move(/** @type {Buffer[]} */ ...letter) {
-        return this.#connection.execute('EVAL', REQUEUE, 3, ...this.#keys, ...letter);
+    #move(/** @type {number} */ count, /** @type {Buffer[]} */ ...letter) {
+        return this.#connection.execute('EVAL', REQUEUE, 3, ...this.#keys, count, ...letter);
     }
 }
 

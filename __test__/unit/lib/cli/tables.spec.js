@@ -25,6 +25,20 @@ it('puts each queue count in its own column, and marks unknown ones', () => {
     });
 });
 
+it('aligns wide characters, in a table of any length', () => {
+    const letter = { broker: 'b', bytes: 1, from: 'S', id: 'i' };
+    const lines = deadLetterTable([
+        { ...letter, queue: '注文履歴' },
+        ...Array.from({ length: 50_000 }, () => ({ ...letter, queue: 'A' })),
+    ]);
+
+    expect([lines[0], lines[1], lines[50_001]]).toEqual([
+        'QUEUE     ID  SENDER  METHOD  BYTES  BROKER',
+        '注文履歴  i   S       -       1      b',
+        'A         i   S       -       1      b',
+    ]);
+});
+
 it("shows a broker's fault, memory and writability", () => {
     const broker = {
         fault: { code: 'memoryFull' },
