@@ -3,7 +3,7 @@
 //! See "Messages in Redis" in docs/protocol.md. A *queue* is the key `PREFIX:NAME`. An *owner*
 //! identifies a process, as `pid:N:host:NAME`. Timestamps are in Unix milliseconds.
 
-use std::fmt;
+use std::fmt::{self, Write};
 
 use redis::Cmd;
 
@@ -111,7 +111,9 @@ pub fn consumer_id(random: u128) -> String {
 
 /// Builds a [`Lease::id`]: a UUID made of the consumer ID and the lease number.
 pub fn lease_id(consumer: &str, number: u64) -> String {
-    format!("{consumer}-{number:012x}")
+    let mut id = String::with_capacity(36);
+    write!(id, "{consumer}-{number:012x}").ok();
+    id
 }
 
 fn is_consumer_id(text: &str) -> bool {

@@ -72,9 +72,9 @@ impl Admission {
         Rc::clone(&self.occupied)
     }
 
-    /// Whether the queue has a `concurrency` limit.
-    pub(crate) fn is_limited(&self) -> bool {
-        self.concurrency.is_some()
+    /// The queue's `concurrency` limit.
+    pub(crate) fn limit(&self) -> Option<usize> {
+        self.concurrency.as_ref().map(|limiter| limiter.limit)
     }
 
     pub(crate) fn has_free_slot(&self) -> bool {
@@ -107,6 +107,11 @@ impl Admission {
             permits.slots.push(limiter.acquire().await);
         }
         self.resize(permits, count)
+    }
+
+    /// Reserves permits for exactly `count` messages, if that many can start now.
+    pub(crate) fn try_reserve(&self, count: usize) -> Option<Permits> {
+        Some(self.resize(Permits::default(), count)).filter(|permits| permits.count == count)
     }
 
     /// Adjusts `permits` to cover as many of `count` messages as possible without waiting.

@@ -2,7 +2,6 @@
 //! silence, and an unsent command from one that Redis may have run. It never reconnects, so
 //! commands are never repeated behind the owner's back.
 
-use std::fmt::Write;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::mem::{self, MaybeUninit};
@@ -255,22 +254,37 @@ impl Connection {
 
     /// Buffers a command. The buffer is only flushed while a caller is waiting for a reply.
     pub(crate) fn send(&mut self, command: &Cmd) {
-        self.send_args(&Vec::from_iter(args(command)));
+        self.write_command(command.args_iter().len(), || args(command));
     }
 
     /// Like [`send`](Self::send), but avoids the extra copy of each packet that a [`Cmd`] makes.
     pub(crate) fn send_args(&mut self, args: &[&[u8]]) {
+        self.write_command(args.len(), || args.iter().copied());
+    }
+
+    fn write_command<'a, Args: Iterator<Item = &'a [u8]>>(
+        &mut self,
+        count: usize,
+        args: impl Fn() -> Args,
+    ) {
         self.commands_sent += 1;
-        let bytes = args
-            .iter()
-            .map(|arg| arg.len() + MAX_FRAMING_BYTES)
-            .sum::<usize>();
+        let bytes: usize = args().map(|arg| arg.len() + MAX_FRAMING_BYTES).sum();
         self.output.reserve(bytes + MAX_FRAMING_BYTES);
-        write!(self.output, "*{}\r\n", args.len()).ok();
-        for arg in args {
-            write!(self.output, "${}\r\n", arg.len()).ok();
-            self.output.extend_from_slice(arg);
-            self.output.extend_from_slice(b"\r\n");
+        let mut digits = itoa::Buffer::new();
+        let mut write = |parts: &[&[u8]]| {
+            parts
+                .iter()
+                .for_each(|part| self.output.extend_from_slice(part))
+        };
+        write(&[b"*", digits.format(count).as_bytes(), b"\r\n"]);
+        for arg in args() {
+            write(&[
+                b"$",
+                digits.format(arg.len()).as_bytes(),
+                b"\r\n",
+                arg,
+                b"\r\n",
+            ]);
         }
     }
 
@@ -403,8 +417,9 @@ fn is_push(reply: &Reply) -> bool {
 }
 
 pub(crate) fn command(name: &str, args: impl redis::ToRedisArgs) -> Cmd {
-    let mut command = cmd(name);
-    command.arg(args);
+    // Most commands fit, which saves reallocating for each argument.
+    let mut command = Cmd::with_capacity(6, 256);
+    command.arg(name).arg(args);
     command
 }
 

@@ -198,7 +198,10 @@ impl Step {
                     Outcome::Retry(_) => move_to(queue, BACK),
                     Outcome::DeadLetter => move_to(&dead_letter_key(queue), BACK),
                 };
-                let counts = self.keys().iter().flat_map(|key| &key.failure_count_key);
+                let counts = self
+                    .keys()
+                    .iter()
+                    .flat_map(|key| key.failure_count_key.as_deref());
                 let counts = Vec::from_iter(counts);
                 if *outcome == Outcome::Acknowledge && !counts.is_empty() {
                     commands.push(command("DEL", counts));

@@ -129,7 +129,7 @@ pub(super) struct Lease {
     /// Set if we need to recognize duplicates of this message.
     pub(super) fingerprint: Option<Fingerprint>,
     /// The key to delete along with the lease if the message succeeds.
-    pub(super) failure_count_key: Option<String>,
+    pub(super) failure_count_key: Option<Rc<str>>,
     /// The highest redelivery marker among the message's copies, i.e. the client's resend count.
     pub(super) marker: Marker,
     /// Where the client expects the reply: the broker of the copy with the highest marker.

@@ -17,6 +17,10 @@ pub struct LeaseLimits {
     /// The maximum number of keys per round. It applies separately to our own leases and to
     /// takeovers and audits, so that neither can starve the other.
     pub round_keys: usize,
+    /// A reader may ask for `1 / backlog_divisor` of a backlog (`tasks/reader/backlog.rs`).
+    pub backlog_divisor: usize,
+    /// The fewest slots worth a pipelined pop of their own.
+    pub slots_per_pop: usize,
 }
 
 impl Default for LeaseLimits {
@@ -26,6 +30,8 @@ impl Default for LeaseLimits {
             step_keys: 100,
             step_bytes: 250_000,
             round_keys: 2000,
+            backlog_divisor: 8,
+            slots_per_pop: 16,
         }
     }
 }

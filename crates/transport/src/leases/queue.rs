@@ -89,7 +89,7 @@ pub(crate) type Slot = OwnedSemaphorePermit;
 /// order, so no broker is starved.
 #[derive(Clone, Debug)]
 pub(crate) struct ConcurrencyLimiter {
-    pub(super) limit: usize,
+    pub(crate) limit: usize,
     slots: Arc<Semaphore>,
 }
 

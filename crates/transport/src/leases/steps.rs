@@ -96,7 +96,7 @@ pub(crate) struct LeaseKey {
     /// `None` if the lease isn't in this table.
     pub(super) lease: Option<LeaseId>,
     pub(crate) name: String,
-    pub(super) failure_count_key: Option<String>,
+    pub(super) failure_count_key: Option<Rc<str>>,
 }
 
 /// The table's pending work on one broker.

@@ -1,6 +1,7 @@
 //! The lease table and the transitions that readers trigger. Sibling files add the other rules.
 
 use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::mem;
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,6 +20,9 @@ use crate::packet::{self, Marker};
 /// The minimum lease TTL. Only stock services look at the expiry, and core's default of 5 s would
 /// mean renaming each lease every 1.7 s, which is expensive with thousands of running handlers.
 const MIN_LEASE_TTL: Duration = Duration::from_secs(30);
+
+/// The length of a lease key, apart from its queue and owner.
+const KEY_OVERHEAD: usize = 60;
 
 /// An empty key for a pop to move a message into.
 #[derive(Debug)]
@@ -386,7 +390,9 @@ impl LeaseTable {
             owner: Some(&self.owner),
             expiry: unix_ms + self.lease_ttl(queue).as_millis() as u64,
         };
-        key.to_string()
+        let mut name = String::with_capacity(queue.len() + self.owner.len() + KEY_OVERHEAD);
+        write!(name, "{key}").ok();
+        name
     }
 
     /// A third of the TTL, so that a lease survives one failed renewal.

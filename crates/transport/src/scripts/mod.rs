@@ -10,7 +10,9 @@
 
 use std::sync::OnceLock;
 
-use redis::{Cmd, ToRedisArgs, cmd};
+use redis::{Cmd, RedisWrite, ToRedisArgs, cmd};
+
+use crate::client::connection;
 
 pub(crate) static EVEN_IF_FULL: Script = Script::new(include_str!("even_if_full.lua"));
 pub(crate) static FIND_STRANDED: Script = Script::new(include_str!("find_stranded.lua"));
@@ -48,9 +50,13 @@ impl Script {
     }
 
     pub(crate) fn eval(&self, keys: impl ToRedisArgs, args: impl ToRedisArgs) -> Cmd {
-        let keys = keys.to_redis_args();
+        // Collecting the keys in one buffer is the cheapest way to count them.
+        let mut collected = Cmd::new();
+        let count = collected.arg(keys).args_iter().len();
         let mut command = cmd("EVAL");
-        command.arg(self.code()).arg(keys.len()).arg(keys).arg(args);
+        command.arg(self.code()).arg(count);
+        connection::args(&collected).for_each(|key| command.write_arg(key));
+        command.arg(args);
         command
     }
 }

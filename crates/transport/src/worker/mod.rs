@@ -12,11 +12,11 @@ use std::time::Duration;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
-use crate::Settings;
 use crate::api::mailbox::{Input, Mailbox};
 use crate::context::Context;
 use crate::leases::LeaseTable;
 use crate::tasks::{presence, subscription};
+use crate::{Command, Settings};
 
 /// How often to tell the router where replies are being read. A process can have thousands of reply
 /// queues, so doing it on every tick would be too expensive.
@@ -30,15 +30,22 @@ pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
             let mut expects_batch = false;
             loop {
                 let inputs = context.mailbox.receive(expects_batch).await;
-                // Only wait for the turn to end if the last one had several messages. A lone call
-                // is faster without the wait.
-                match inputs
-                    .iter()
-                    .filter(|input| matches!(input, Input::Send { .. }))
-                    .count()
-                {
+                // Only wait for the turn to end if the last one sent or finished several messages.
+                // A lone call is faster without the wait.
+                let count = |is_kind: fn(&&Input) -> bool| inputs.iter().filter(is_kind).count();
+                let sent = count(|input| matches!(input, Input::Send { .. }));
+                let finished = count(|input| {
+                    matches!(
+                        input,
+                        Input::Command(Command::HandlerFinished {
+                            is_urgent: true,
+                            ..
+                        })
+                    )
+                });
+                match sent.max(finished) {
                     0 => {}
-                    count => expects_batch = count > 1,
+                    most => expects_batch = most > 1,
                 }
                 input::process(context, inputs);
             }

@@ -212,6 +212,8 @@ impl Process {
                 step_keys: 3,
                 step_bytes: 200,
                 round_keys: 8,
+                backlog_divisor: 1,
+                slots_per_pop: 8,
             };
         }
         match scenario.bug {

@@ -11,6 +11,11 @@ use crate::client::resp::Reply;
 use crate::system::unix_millis;
 
 impl Reader {
+    /// Whether [`move_due`](Self::move_due) has anything to do.
+    pub(super) fn has_due_work(&self) -> bool {
+        self.next_due <= unix_millis() || self.due_check_at <= Instant::now()
+    }
+
     /// Moves delayed messages to the queue if any are due, or else checks when the next one will
     /// be.
     pub(super) async fn move_due(&mut self) -> io::Result<()> {

@@ -9,17 +9,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use imqueue_redis::keys::register_leases;
 use redis::Cmd;
 use tokio::time::sleep;
 
 use super::Reader;
 use super::pacing::{MAX_BATCH_BYTES, SHORTEST_BLOCK_TIME};
+use super::reservations::Reservations;
 use crate::client::connection::{command, even_if_full};
 use crate::client::resp::Reply;
-use crate::leases::Reservation;
 use crate::scripts::LEASE_MORE;
-use crate::system::unix_millis;
 use crate::tasks::delivery::Taken;
 
 /// The batch size while Redis is out of memory. These pops have no byte limit, and a full Redis has
@@ -91,38 +89,19 @@ impl Reader {
         block_time: Duration,
         taken: &mut Vec<Taken>,
     ) -> io::Result<Reply> {
-        let context = Rc::clone(&self.deliverer.context);
-        let queue = Rc::clone(&self.deliverer.receiver.queue);
-        let deadline_unix_ms = unix_millis() + block_time.as_millis() as u64;
-        let reservations = context.leases(|table, now| {
-            let broker = &self.deliverer.link.broker.endpoint;
-            Vec::from_iter((0..count).map(|_| table.reserve(&queue, broker, deadline_unix_ms, now)))
-        });
-
-        let keys = Vec::from_iter(reservations.iter().map(|reservation| &*reservation.key));
-        let numbers = reservations.iter().map(|reservation| reservation.lease);
-        let leases = Vec::from_iter(numbers.zip(keys.iter().copied()));
-        let registration =
-            register_leases(&queue, context.lease_table.borrow().consumer_id(), &leases);
+        let (reservations, registration) = Reservations::new(&self.deliverer, count, block_time);
         let mut replies = Vec::new();
         let result = self
-            .move_into(&registration, &keys, block_time, &mut replies)
+            .move_into(
+                &registration,
+                &reservations.keys(),
+                block_time,
+                &mut replies,
+            )
             .await;
 
-        let mut packets =
-            Vec::from_iter(replies.iter().map(|reply| self.packet_in(reply))).into_iter();
-        context.leases(|table, now| {
-            for Reservation { lease, .. } in reservations {
-                match packets.next() {
-                    Some(Some(packet)) => taken.push(Taken {
-                        packet,
-                        lease: Some(lease),
-                    }),
-                    Some(None) => table.on_key_empty(lease, now),
-                    None => table.on_pop_unanswered(lease, now),
-                }
-            }
-        });
+        let packets = replies.iter().map(|reply| self.packet_in(reply));
+        reservations.fill(packets.collect(), taken);
         result?;
         Ok(replies.swap_remove(0))
     }
@@ -254,7 +233,7 @@ impl Reader {
     fn check_script(&mut self, reply: &Reply) {
         if reply.is_forbidden() {
             self.pacing.allows_scripts = false;
-            let consequence = "each read takes at most two messages, instead of 64";
+            let consequence = "each read takes at most two messages";
             self.deliverer.context.warn_forbidden(
                 &self.deliverer.link.broker,
                 "EVAL, LMOVE, SET or DEL",
