@@ -11,7 +11,7 @@ const { useOwnTmpdir } = require('../harness/own-tmpdir.js');
 
 const BENCHMARKS = {
     calls: 'calls per second, CPU time and latency, compared with core, NATS and JetStream',
-    jobs: 'at-least-once jobs per second, compared with core, BullMQ and JetStream',
+    jobs: 'jobs per second, compared with core, BullMQ and JetStream',
     defaults: 'jobs per second with no options, compared with core and with concurrency',
     events: 'events per second from a publisher to a subscriber, compared with core and NATS',
     latency: 'how long calls wait for a handler in a pool of processes',
@@ -21,6 +21,7 @@ const BENCHMARKS = {
     overload: 'calls answered in time during a surge and after an outage',
     idle: 'Redis commands sent by an idle service and client',
     fleet: 'what a large idle fleet costs its brokers and services',
+    tools: 'the CLI, the dashboard, stats() and /metrics, at two sizes',
     drain: 'how long it takes to drain a million messages',
     discovery: 'startup time and the CPU cost of heartbeats',
 };

@@ -8,19 +8,21 @@ const { queueOptions } = require('../harness/queue-options.js');
 const { monotonicNow, sleep } = require('../harness/wait.js');
 
 const QUEUE = 'Jobs';
-/** BullMQ's guide suggests 100 to 300, and it was fastest with 100. Core has no limit. */
-const CONCURRENCY = 100;
 /** The producer stores this many jobs, waits for the broker to confirm them, and repeats. */
 const BATCH_SIZE = 256;
-/** Brings a job's JSON to about 200 bytes. */
-const PADDING = 'x'.repeat(160);
 
-const { port, system } = JSON.parse(process.argv[2]);
+const { bytes, inFlight, ports, system } = JSON.parse(process.argv[2]);
+const [port] = ports;
+/** The rest of a job's JSON takes about 40 bytes. */
+const padding = 'x'.repeat(bytes - 40);
 
 function imqueue(subject) {
     async function start(name, handle) {
         const { ClusteredRedisQueue } = require('../harness/imqueue.js').core;
-        const options = queueOptions(subject, [{ host: '127.0.0.1', port }]);
+        const options = queueOptions(
+            subject,
+            ports.map(one => ({ host: '127.0.0.1', port: one })),
+        );
         // Core 2.x revokes active leases whenever this TTL elapses.
         const queue = new ClusteredRedisQueue(name, { ...options, safeDeliveryTtl: 300_000 });
 
@@ -29,7 +31,11 @@ function imqueue(subject) {
     }
 
     return {
-        startWorker: handle => start(QUEUE, handle),
+        async startWorker(handle) {
+            const { queue } = await start(QUEUE, handle);
+
+            return () => queue.stop();
+        },
         async createProducer() {
             const { manager, queue } = await start('Producer', () => {});
 
@@ -47,14 +53,18 @@ function imqueue(subject) {
     };
 }
 
-/** `createProducer` resolves with a function that stores an array of jobs. */
+/**
+ * `createProducer` resolves with a function that stores an array of jobs, and `startWorker` with
+ * one that stops the worker.
+ */
 const SYSTEMS = {
     core: () => imqueue({ safeDelivery: true }),
-    ours: () => imqueue({ manager: { atLeastOnce: true, concurrency: CONCURRENCY } }),
+    defaults: () => imqueue({ manager: {} }),
+    ours: () => imqueue({ manager: { atLeastOnce: true, concurrency: inFlight } }),
     bullmq(bullmq = require('./peers/bullmq.js')) {
         return {
             createProducer: () => bullmq.createProducer(port, QUEUE),
-            startWorker: handle => bullmq.startWorker(port, QUEUE, CONCURRENCY, handle),
+            startWorker: handle => bullmq.startWorker(port, QUEUE, inFlight, handle),
         };
     },
     jetstream(nats = require('./peers/nats.js')) {
@@ -64,17 +74,37 @@ const SYSTEMS = {
 
                 return jobs => Promise.all(jobs.map(job => store(QUEUE, job)));
             },
-            startWorker: async handle =>
-                nats.consumeWorkQueue(await nats.connect(port), QUEUE, handle),
+            async startWorker(handle) {
+                const connection = await nats.connect(port);
+                const consume = await nats.createWorkQueue(connection, QUEUE);
+
+                await consume(inFlight, handle);
+                return () => connection.drain();
+            },
         };
     },
 };
 
 const { createProducer, startWorker } = SYSTEMS[system]();
-const createJob = () => ({ padding: PADDING, sentAt: monotonicNow() });
+const createJob = () => ({ padding, sentAt: monotonicNow() });
 const waits = [];
 let onJob = () => {};
 let store;
+let stopWorker;
+
+async function work() {
+    stopWorker = await startWorker(async ({ sentAt }) => {
+        waits.push(monotonicNow() - sentAt);
+        onJob();
+    });
+}
+
+function jobsDone(count) {
+    return new Promise(resolve => {
+        onJob = () => waits.length >= count && resolve();
+        onJob();
+    });
+}
 
 serveCommands({
     async startProducer() {
@@ -110,19 +140,28 @@ serveCommands({
         return median(times);
     },
 
-    async startWorker() {
-        await startWorker(async ({ sentAt }) => {
-            waits.push(monotonicNow() - sentAt);
-            onJob();
-        });
+    startWorker: () => work(),
+
+    async stopWorker() {
+        await stopWorker();
+    },
+
+    /** Starts the worker on `count` stored jobs. Resolves with its rate, from the first job on. */
+    async drainBacklog(count) {
+        const started = new Promise(resolve => (onJob = resolve));
+        const working = work();
+
+        await started;
+        const startedAt = monotonicNow();
+
+        await Promise.all([working, jobsDone(count)]);
+        waits.length = 0;
+        return (1000 * count) / (monotonicNow() - startedAt);
     },
 
     /** Resolves with the median wait in ms once `count` more jobs have run. */
     async waitForJobs(count) {
-        await new Promise(resolve => {
-            onJob = () => waits.length >= count && resolve();
-            onJob();
-        });
+        await jobsDone(count);
         return median(waits.splice(0, count));
     },
 });

@@ -46,11 +46,21 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
     });
 
     it('measures job throughput for every queue, and the wait for one stored job', async () => {
-        const { code, stderr, stdout } = await bench('jobs --ms 100 --rounds 1');
+        const { stderr, stdout } = await bench('jobs --ms 100 --rounds 1');
+
+        // The exit code depends on the machine's speed.
+        expect(stderr).toBe('');
+        expect(stdout.match(/^\| [^|]+in flight[^|]*( \| [1-9][\d,]*( †)?){3} /gm)).toHaveLength(
+            12,
+        );
+        expect(stdout.match(/^\| wait for [^|]+( \| [\d.,]+( †)?){4} /gm)).toHaveLength(3);
+    });
+
+    it('times the tools at two sizes', async () => {
+        const { code, stderr, stdout } = await bench('tools --queues 2 --rounds 1');
 
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
-        expect(stdout.match(/^\| [^|]+( \| [\d.,]+( †)?){4} \|$/gm)).toHaveLength(4);
-        expect(stdout.match(/^\| [^|]+( \| [\d.,]+( †)?){2} \|$/gm)).toHaveLength(3);
+        expect(stdout.match(/^\| [^|]+( \| [\d.,]+){2} \|$/gm)).toHaveLength(11);
     });
 
     it('measures what the defaults cost', async () => {

@@ -18,10 +18,13 @@ function createProducer(port, name) {
             : queue.addBulk(jobs.map(data => ({ data, name })));
 }
 
+/** Resolves with a function that stops the worker. */
 async function startWorker(port, name, concurrency, handle) {
     const options = { concurrency, connection: connectionTo(port) };
+    const worker = new Worker(name, job => handle(job.data), options);
 
-    await new Worker(name, job => handle(job.data), options).waitUntilReady();
+    await worker.waitUntilReady();
+    return () => worker.close();
 }
 
 module.exports = { createProducer, startWorker };

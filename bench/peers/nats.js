@@ -12,8 +12,8 @@ const { join } = require('node:path');
 const { freePort } = require('../../lib/testing/ports.js');
 const { ServerProcess } = require('../../lib/testing/server-process.js');
 
-/** How many messages a JetStream consumer requests ahead of time. */
-const PREFETCH = 200;
+/** How many calls a JetStream consumer requests ahead of time. */
+const CALL_PREFETCH = 200;
 
 /** Starts the `nats-server` on the PATH, with JetStream enabled. */
 async function startNatsServer() {
@@ -41,8 +41,11 @@ function createPublisher(connection) {
     return (name, message) => client.publish(name, JSON.stringify(message));
 }
 
-/** Creates a work queue in memory, and acknowledges each message after `handle` resolves. */
-async function consumeWorkQueue(connection, name, handle) {
+/**
+ * Creates a work queue in memory, and returns a function that starts consuming it. Each message is
+ * acknowledged after `handle` resolves.
+ */
+async function createWorkQueue(connection, name) {
     const manager = await require('@nats-io/jetstream').jetstreamManager(connection);
 
     await manager.streams.add({
@@ -51,16 +54,22 @@ async function consumeWorkQueue(connection, name, handle) {
         storage: 'memory',
         subjects: [name],
     });
-    await manager.consumers.add(name, { ack_policy: 'explicit', durable_name: 'workers' });
+    // Like `concurrency`, the prefetch doesn't count acknowledgments that are on their way.
+    await manager.consumers.add(name, {
+        ack_policy: 'explicit',
+        durable_name: 'workers',
+        max_ack_pending: -1,
+    });
     const consumer = await manager.jetstream().consumers.get(name, 'workers');
 
-    await consumer.consume({
-        // The client doesn't accept an async callback.
-        callback(delivery) {
-            Promise.resolve(handle(delivery.json())).then(() => delivery.ack());
-        },
-        max_messages: PREFETCH,
-    });
+    return (prefetch, handle) =>
+        consumer.consume({
+            // The client doesn't accept an async callback.
+            callback(delivery) {
+                Promise.resolve(handle(delivery.json())).then(() => delivery.ack());
+            },
+            max_messages: prefetch,
+        });
 }
 
 /**
@@ -78,7 +87,9 @@ async function createManager({ port, usesJetStream }) {
         Object.defineProperty(imq, 'available', { value: true });
         imq.start = async () => {
             if (isStored(imq.name)) {
-                return consumeWorkQueue(connection, imq.name, receive);
+                const consume = await createWorkQueue(connection, imq.name);
+
+                return consume(CALL_PREFETCH, receive);
             }
             const callback = (error, delivery) => receive(delivery.json());
 
@@ -107,4 +118,4 @@ async function createManager({ port, usesJetStream }) {
     };
 }
 
-module.exports = { connect, consumeWorkQueue, createManager, createPublisher, startNatsServer };
+module.exports = { connect, createManager, createPublisher, createWorkQueue, startNatsServer };
