@@ -182,8 +182,11 @@ async function visitDeadLetters(settings, visit) {
                 throw new Error(`is no longer ${removed === 'unlisted' ? 'listed' : 'announced'}`);
             }
             connection = await Connection.open(endpoint, access);
-            for (const key of keys) {
-                const length = await connection.execute('LLEN', key + DEAD_SUFFIX);
+            const { execute } = connection;
+            const lengths = await Promise.all(keys.map(key => execute('LLEN', key + DEAD_SUFFIX)));
+
+            for (const [at, key] of keys.entries()) {
+                const length = lengths[at];
                 const place = { queue: fleet.nameOf(key), broker: address };
 
                 total += length;
