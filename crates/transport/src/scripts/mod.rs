@@ -10,9 +10,7 @@
 
 use std::sync::OnceLock;
 
-use redis::{Cmd, RedisWrite, ToRedisArgs, cmd};
-
-use crate::client::connection;
+use redis::{Arg, Cmd, RedisWrite, ToRedisArgs, cmd};
 
 pub(crate) static EVEN_IF_FULL: Script = Script::new(include_str!("even_if_full.lua"));
 pub(crate) static FIND_STRANDED: Script = Script::new(include_str!("find_stranded.lua"));
@@ -55,7 +53,11 @@ impl Script {
         let count = collected.arg(keys).args_iter().len();
         let mut command = cmd("EVAL");
         command.arg(self.code()).arg(count);
-        connection::args(&collected).for_each(|key| command.write_arg(key));
+        for key in collected.args_iter() {
+            if let Arg::Simple(key) = key {
+                command.write_arg(key);
+            }
+        }
         command.arg(args);
         command
     }
