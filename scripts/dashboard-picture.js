@@ -2,9 +2,9 @@
 
 // Generates docs/fleet.png, a screenshot of the dashboard while one of three brokers fills up.
 //
-//     npm run build && node scripts/dashboard-picture.js && optipng -o3 docs/fleet.png
+//     npm run build && node scripts/dashboard-picture.js && pngquant -f --ext .png docs/fleet.png
 //
-// Requires `chromium` on the PATH. The picture ships in the npm package, so `optipng` shrinks it.
+// Requires `chromium` on the PATH. The picture ships in the npm package, so `pngquant` shrinks it.
 
 const { execFileSync } = require('node:child_process');
 const { join } = require('node:path');
