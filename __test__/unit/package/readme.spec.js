@@ -10,9 +10,11 @@ const { ROOT, readSource } = require('../../support/repository.js');
 
 const readme = readSource('README.md');
 
-/** Returns the first value in a row of the first table that has this label. */
+/** Returns the values in a row of the first table that has this label. */
 const benchmark = label =>
-    new RegExp(`^\\| ${label}[^|]*\\| ([\\d,]+)`, 'm').exec(readSource('docs/benchmarks.md'))[1];
+    new RegExp(`^\\| ${label} \\| (.*)`, 'm')
+        .exec(readSource('docs/benchmarks.md'))[1]
+        .split(' | ');
 
 it("the docs only install the package by name once it's on npm", () => {
     const pattern =
@@ -46,7 +48,7 @@ describe('the README', () => {
     });
 
     it('quotes the same job throughput as docs/benchmarks.md', () => {
-        const [ours, bullmq] = ['This package, with `atLeastOnce`', 'BullMQ'].map(benchmark);
+        const [ours, , bullmq] = benchmark('1 ms RTT, 50 in flight');
 
         expect(readme).toContain(
             `${ours} at-least-once jobs per second, against BullMQ's ${bullmq}`,
