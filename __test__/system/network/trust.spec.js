@@ -173,14 +173,16 @@ describeHosts('unsigned heartbeats', () => {
             [modulePath('imq-announcer'), 'drain', '--password', 'secret', '--timeout', '3'],
             { within },
         );
+
+        await drain.logged(/198\.51\.100\.4:6379.*was ignored/);
+        // While the drain holds the port, it can take all of doctor's wait to start relaying.
+        await drain.exited;
         const { code, stdout } = await runCli(['doctor', '--json', '--wait', '2'], {
             env: { REDIS_PASSWORD: 'secret' },
             within,
         });
 
         expect([code, JSON.parse(stdout).first.code]).toEqual([1, 'untrustedHeartbeat']);
-        await drain.logged(/198\.51\.100\.4:6379.*was ignored/);
-        await drain.exited;
         expect(await connections()).toBe(before);
     });
 
