@@ -67,7 +67,9 @@ impl Backlog {
     /// their messages may be too large for a script.
     pub(super) fn pipeline(&self, batch_size: usize) -> Option<Pipeline> {
         let depth = MAX_DEPTH.min(self.slots / self.limits.slots_per_pop);
-        let count = batch_size.min(self.slots.checked_div(depth)?);
+        // With many slots, don't wait for a share that fills them all.
+        let usable = self.slots.min(self.share().max(MAX_COUNT));
+        let count = batch_size.min(usable.checked_div(depth)?);
         (depth > 1 && count > 1 && depth * count <= self.share())
             .then_some(Pipeline { depth, count })
     }
@@ -103,6 +105,8 @@ mod tests {
         };
         assert_eq!(shape(1600, 200, 200), Some((4, 50)));
         assert_eq!(shape(1599, 200, 200), None);
+        assert_eq!(shape(4000, 1000, 256), Some((4, 125)));
+        assert_eq!(shape(2040, 1000, 255), None);
         assert_eq!(shape(1600, 50, 64), Some((3, 16)));
         assert_eq!(shape(1600, 200, 6), Some((4, 6)));
         assert_eq!([0, 31].map(|slots| shape(1600, slots, 64)), [None; 2]);
