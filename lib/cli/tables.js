@@ -2,11 +2,12 @@
 
 const stringWidth = require('string-width');
 
-const { printable, sentence, statusLine } = require('./format.js');
+const { list, printable, sentence, statusLine } = require('./format.js');
 
 /** @typedef {import('./fleet/types.js').Snapshot} Snapshot */
 
 const COLUMN_GAP = 2;
+const MAX_PROCESSES = 20;
 
 /** Footnotes for the tables. Keep each line within 80 columns. */
 const BROKER_NOTES = ['BATCHES/S counts LPUSH commands. Each contains one or more messages.'];
@@ -72,6 +73,20 @@ function deadLetterTable(/** @type {import('./fleet/types.js').DeadLetter[]} */ 
     return draw(rows, Infinity);
 }
 
+function reachTable(/** @type {import('./fleet/types.js').ProcessView[]} */ processes) {
+    const rows = processes.slice(0, MAX_PROCESSES).map(({ misses, process, reaches }) => ({
+        PROCESS: process,
+        MISSES: list(misses) || '-',
+        'CONNECTED TO': list(reaches),
+    }));
+    const rest = processes.length - rows.length;
+
+    return [
+        ...draw(rows, Infinity),
+        ...(rest > 0 ? [`And ${rest} more, which --json lists.`] : []),
+    ];
+}
+
 /** Returns the footnotes for whichever tables aren't empty. */
 function noteLines(/** @type {Partial<Snapshot>} */ { brokers = [], queues = [] }) {
     const notes = [
@@ -113,4 +128,4 @@ function draw(rows, width) {
     return lines.map(line => line.trimEnd());
 }
 
-module.exports = { brokerTable, deadLetterTable, noteLines, problemLines, queueTable };
+module.exports = { brokerTable, deadLetterTable, noteLines, problemLines, queueTable, reachTable };

@@ -95,7 +95,7 @@ it('finds queues by prefix or content, and lists their real names in natural ord
         push(1, 'imqx:alice'),
     ];
     const fleet = await simulate({
-        clients: [client({ queue: 'A_B' })],
+        clients: [client({ queue: 'A B' })],
         data: [...queues, ...others],
     });
 

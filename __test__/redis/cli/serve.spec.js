@@ -10,7 +10,7 @@ const { times } = require('../../../harness/helpers.js');
 const { waitFor } = require('../../../harness/wait.js');
 const { START } = require('../../support/simulated-fleet/cli.js');
 const { packets } = require('../../support/fixtures/keys.json');
-const { push, repeat, simulate } = require('../../support/simulated-fleet/index.js');
+const { client, push, repeat, simulate } = require('../../support/simulated-fleet/index.js');
 
 async function serve(...brokers) {
     const fleet = await simulate(...brokers);
@@ -218,6 +218,21 @@ it('charts write rates and the eight longest queues, even with a broker down', a
 
     expect(charts.waiting.series.map(({ peak }) => peak)).toEqual([5, 9, 2, 3, 4, 6, 7, 8]);
     expect(charts.rate.series[0]).toMatchObject({ name: 'a:1', values: [null, 0, 0, 0] });
+});
+
+it('charts the queues that are longest now, whichever spiked before', async () => {
+    const spikes = times(8, id => `imq:Spike${id}`);
+    const fleet = await serve({
+        data: [push(5, 'imq:Steady'), ...spikes.map(key => push(90, key))],
+    });
+
+    fleet.brokers[0].clients = times(8, id => client({ queue: `Spike${id}` }));
+    await fleet.after(3);
+    await fleet.brokers[0].call('DEL', ...spikes);
+    const { series } = (await fleet.after(3)).charts.waiting;
+
+    expect(series.map(({ peak }) => peak)).toEqual([...times(7, () => 90), 5]);
+    expect(series.at(-1).name).toBe('Steady');
 });
 
 it('reuses a page for ten times as long as it took to render', async () => {

@@ -235,10 +235,19 @@ async function simulate(...brokers) {
 }
 
 /** A line of CLIENT LIST. By default, it's a healthy consumer of the queue Q. */
-function client({ cmd = 'brpop', host = 'x', idle, queue = 'Q', role = 'reader' } = {}) {
+function client({
+    channels = 0,
+    cmd = 'brpop',
+    host = 'x',
+    idle,
+    queue = 'Q',
+    role = 'reader',
+} = {}) {
     const state = idle === undefined ? 'idle=9 flags=b' : `idle=${idle} flags=N`;
+    const printable = String(queue).replace(/[^!-~]/gu, '_');
+    const exact = printable === String(queue) ? '' : `=${encodeURIComponent(`imq:${queue}`)}`;
 
-    return `id=1 name=imq:${queue}:${role}:pid:1:host:${host} age=9 ${state} cmd=${cmd}`;
+    return `id=1 name=imq:${printable}:${role}${exact}:pid:1:host:${host} age=9 ${state} sub=${channels} cmd=${cmd}`;
 }
 
 /** A reply that never arrives. */

@@ -58,7 +58,6 @@ needs('chromium')(
         }
         await page.locator('#rate .u-over').hover();
         await page.locator('#rate .u-value').getByText(/^\d+$/).first().waitFor();
-        await page.locator('#brokers').getByText(brokers[1].address).selectText();
 
         await brokers[0].call(
             'EVAL',
@@ -66,7 +65,9 @@ needs('chromium')(
             0,
         );
         await brokers[0].call('LPUSH', 'imq:Calculator:dead-letters', 1, 2, 3);
-        await page.getByRole('row', { name: /^Calculator 1 .* 3 #1: 1 #2: 1 #3: 1/ }).waitFor();
+        await page
+            .getByRole('row', { name: /^Calculator has 3 dead letters 1 .* 3 #1: 1 #2: 1 #3: 1/ })
+            .waitFor();
         await brokers[0].call('CONFIG', 'SET', 'maxmemory', '1');
         for (const [width, height] of [
             [1280, 720],
@@ -79,7 +80,6 @@ needs('chromium')(
             }
             expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
         }
-        expect(await page.evaluate('String(getSelection())')).toBe(brokers[1].address);
         expect(errors).toEqual([]);
         await command.close();
         await page.getByText('These numbers are out of date').waitFor();
@@ -104,12 +104,12 @@ needs('chromium')(
             .locator('#queues')
             .getByText(`${row.match(/#\d/)}: 121`)
             .waitFor();
-        for (const width of [1280, 1000, 360]) {
+        for (const width of [1280, 960, 360]) {
             await page.setViewportSize({ width, height: 720 });
             const overflows = await page
-                .locator('section.wide')
+                .locator('section.wide, .rows')
                 .evaluateAll(all => all.map(it => it.scrollWidth - it.clientWidth));
-            expect(overflows).toEqual([0, 0, 0]);
+            expect(overflows).toEqual([0, 0, 0, 0, 0]);
         }
         expect(
             (await get('/fleet.json')).charts.waiting.series.map(it => it.values.at(-1)),

@@ -263,6 +263,9 @@ it.concurrent.each(['video transcoding', 'Aufträge'])(
             expect(findings).toContainEqual(
                 expect.objectContaining({ code: 'concurrencyLimit', subject: name }),
             );
+            expect(findings).toContainEqual(
+                expect.objectContaining({ code: 'noProgress', subject: name }),
+            );
             expect(exit).toBe(0);
             expect((await world.run(['queues'])).stdout).not.toContain('_');
         }),

@@ -5,6 +5,7 @@
 
 use std::fmt::{self, Write};
 
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use redis::Cmd;
 
 /// The suffix of a [`delayed_key`].
@@ -181,17 +182,26 @@ pub struct ClientName {
 }
 
 impl ClientName {
-    /// Builds a connection name. See docs/protocol.md for the channels.
+    /// Builds a connection name. If Redis would reject the queue's name, the channel carries it,
+    /// percent-encoded. See docs/protocol.md.
     pub fn format(queue: &str, channel: &str, owner: &str) -> String {
-        printable(&format!("{queue}:{channel}:{owner}"))
+        let exact = match printable(queue) == queue {
+            true => String::new(),
+            false => format!("={}", utf8_percent_encode(queue, NON_ALPHANUMERIC)),
+        };
+        printable(&format!("{queue}:{channel}{exact}:{owner}"))
     }
 
     /// Returns `None` if the connection belongs to another application.
     pub fn parse(name: &str) -> Option<Self> {
         let (rest, owner) = split_owner(name)?;
         let (queue, channel) = rest.rsplit_once(':')?;
+        let (channel, queue) = match channel.split_once('=') {
+            Some((channel, exact)) => (channel, percent_decode_str(exact).decode_utf8_lossy()),
+            None => (channel, queue.into()),
+        };
         Some(Self {
-            queue: queue.to_owned(),
+            queue: queue.into_owned(),
             is_reader: channel == "reader",
             owner: owner.to_owned(),
         })

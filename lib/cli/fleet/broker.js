@@ -56,6 +56,10 @@ class ObservedBroker {
     reading = {};
     /** The number of messages on the broker when we last counted. */
     backlog = 0;
+    /** The queues that had messages at the last count, unless a drain was moving them. */
+    held = new Set();
+    /** Whether the broker had already been removed when the last poll began. */
+    wasRemovedAtPoll = false;
     /** Whether a drain was running at the last count, in which case `backlog` may have moved. */
     wasDraining = false;
     /** Whether we've seen a drain since the broker was last announced. */
@@ -131,10 +135,8 @@ class ObservedBroker {
         const count = received(reading) ?? NaN;
         const [added, elapsed] = [count - this.#sample.count, now - this.#sample.at];
         const command = DELIVERY.find(name => failed(reading, name) > failed(this.reading, name));
+        const wasExplained = this.#explainsFailures;
 
-        this.failures = this.failures
-            .filter(({ at }) => now - at < FAILURES_KEPT_MS)
-            .concat(command ? { at: now, command } : []);
         if (dropped(reading) > dropped(this.reading)) {
             this.droppedAt = now;
         }
@@ -151,6 +153,15 @@ class ObservedBroker {
             this.#sum(({ dead, delayed, waiting }) => waiting + delayed + dead) ?? this.backlog;
         this.wasDraining = reading.isDraining ?? this.wasDraining;
         this.#hasSeenDrain ||= Boolean(reading.isDraining);
+        this.failures =
+            wasExplained || this.#explainsFailures
+                ? []
+                : this.failures
+                      .filter(({ at }) => now - at < FAILURES_KEPT_MS)
+                      .concat(command ? { at: now, command } : []);
+        if (reading.counts) {
+            this.held = new Set(this.wasDraining ? [] : queuesWithMessages(reading));
+        }
         if (this.state !== 'lost') {
             this.aliveAt = now;
         }
@@ -191,11 +202,26 @@ class ObservedBroker {
         };
     }
 
+    /** Failed commands are no news then, and mustn't be reported once that's over. */
+    get #explainsFailures() {
+        return Boolean(this.reading.isDraining || this.view().fault);
+    }
+
     #sum(/** @type {(counts: import('./types.js').Counts) => number} */ read) {
         const { counts } = this.reading;
         return counts
             ? [...counts.values()].reduce((sum, queueCounts) => sum + read(queueCounts), 0)
             : null;
+    }
+}
+
+function* queuesWithMessages(
+    /** @type {import('./poller.js').Reading} */ { counts = new Map(), found },
+) {
+    for (const [key, { dead, delayed, waiting }] of counts) {
+        if (waiting + delayed + dead > 0 || found?.leases?.get(key)) {
+            yield key;
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 'use strict';
 
-// Finds a broker's consumers by their connection names.
+// Finds a broker's consumers and processes by their connection names.
 
-const { parseConnectionName } = require('./keys.js');
+const { hasPrefix, parseConnectionName } = require('./keys.js');
 
 /**
  * @typedef {object} Consumer
@@ -14,11 +14,24 @@ const { parseConnectionName } = require('./keys.js');
  */
 
 /**
+ * @typedef {object} Presence - what one process's connections to a broker say about it
+ * @property {boolean} reads
+ * @property {boolean} subscribes - only under our prefix, since other applications may share a broker
+ * @property {boolean} usesPrefix - whether any of its connections is under our prefix
+ * @property {boolean} isWriting - whether its writer has just sent a command
+ * @property {boolean} isSilent - whether it hasn't, although something should have by now
+ */
+
+/**
  * @typedef {object} Clients
- * @property {Map<string, Consumer[]>} consumers - keyed by `inConnectionName(queueKey)`
+ * @property {Map<string, Consumer[]>} consumers - keyed by queue
+ * @property {Map<string, Presence>} processes - keyed by owner
  * @property {Set<string>} channels - the kinds of connections in use, such as `leases`
  * @property {number} size - the number of connections
  */
+
+/** Our writers and readers send a command every second, whatever the event loop is doing. */
+const SILENT_SECONDS = 3;
 
 /**
  * The previous broker's consumers, kept so that identical lists can share memory.
@@ -27,8 +40,12 @@ const { parseConnectionName } = require('./keys.js');
  */
 let latest = new Map();
 
-/** @returns {Promise<Clients>} */
-async function listClients(/** @type {import('./connection.js').Connection} */ { execute }) {
+/**
+ * @param {import('./connection.js').Connection} connection
+ * @param {string} prefix
+ * @returns {Promise<Clients>}
+ */
+async function listClients({ execute }, prefix) {
     const text = await execute('CLIENT LIST');
 
     // Services still work if Redis won't let them name their connections, but then we can't
@@ -37,20 +54,36 @@ async function listClients(/** @type {import('./connection.js').Connection} */ {
     if (!text.includes(':pid:') && / name= .* cmd=(b?rpop|b?lmove|lpush|zadd)\b/.test(text)) {
         await execute('CLIENT SETNAME', '');
     }
-    const lines = text.matchAll(/ name=(\S*) .*?idle=(\d+) flags=(\w+)(?:.*? cmd=(\S+))?/g);
+    const lines = text.matchAll(
+        / name=(\S*) .*?idle=(\d+) flags=(\w+)(?:.*? sub=(\d+))?(?:.*? cmd=(\S+))?/g,
+    );
     /** @type {Clients} */
-    const clients = { channels: new Set(), consumers: new Map(), size: 0 };
-    const outboxOwners = new Set(text.match(/(?<=:writer\+outbox:)pid:\S+/g));
+    const clients = { channels: new Set(), consumers: new Map(), processes: new Map(), size: 0 };
+    const outboxOwners = new Set(
+        Array.from(text.matchAll(/:writer\+outbox[^:\s]*:(pid:\S+)/g), ([, owner]) => owner),
+    );
 
-    for (const [, name, idle, flags, command] of lines) {
+    for (const [, name, idle, flags, channelCount, command] of lines) {
         const client = parseConnectionName(name);
+        const isBlocked = flags.includes('b');
 
         clients.size += 1;
         if (client && !clients.channels.has(client.channel)) {
             clients.channels.add(intern(client.channel));
         }
+        if (client) {
+            addPresence(
+                clients.processes,
+                { ...client, usesPrefix: hasPrefix(client.queue, prefix) },
+                {
+                    channelCount,
+                    command,
+                    idle: Number(idle),
+                    isBlocked,
+                },
+            );
+        }
         if (client?.channel === 'reader') {
-            const isBlocked = flags.includes('b');
             const consumer = {
                 idle: isBlocked ? 0 : Number(idle),
                 // A process can have a second manager without leases, whose readers use RPOP.
@@ -83,6 +116,42 @@ async function listClients(/** @type {import('./connection.js').Connection} */ {
     }
     latest = clients.consumers;
     return clients;
+}
+
+/**
+ * Adds a connection to its process's presence. A stock writer or subscriber can idle forever, so
+ * silence only counts with a reader that isn't waiting, or with a connection that can only be ours.
+ *
+ * @param {Clients['processes']} processes
+ * @param {{ channel: string, owner: string, usesPrefix: boolean }} client
+ * @param {{ channelCount?: string, command?: string, idle: number, isBlocked: boolean }} state
+ */
+function addPresence(
+    processes,
+    { channel, owner, usesPrefix },
+    { channelCount, command, idle, isBlocked },
+) {
+    let presence = processes.get(owner);
+    // Only our subscribers have a spare channel, and only our writers end on a PING or a ZADD probe.
+    const isProbing = command === 'ping' || command === 'zadd';
+    const isOurs = channel === 'writer+outbox' || isProbing || channelCount === '2';
+    const isOverdue = channel === 'reader' && !isBlocked && idle >= SILENT_SECONDS;
+
+    if (!presence) {
+        presence = {
+            isSilent: false,
+            isWriting: false,
+            reads: false,
+            subscribes: false,
+            usesPrefix: false,
+        };
+        processes.set(intern(owner), presence);
+    }
+    presence.reads ||= channel === 'reader';
+    presence.subscribes ||= channel === 'subscription' && usesPrefix;
+    presence.usesPrefix ||= usesPrefix;
+    presence.isWriting ||= channel.startsWith('writer') && idle < SILENT_SECONDS;
+    presence.isSilent = !presence.isWriting && (presence.isSilent || isOurs || isOverdue);
 }
 
 /**

@@ -3,7 +3,6 @@
 // Tells due messages that are waiting for a busy consumer from those that nobody is moving.
 
 const { Durations } = require('./durations.js');
-const { inConnectionName } = require('./keys.js');
 const { STALLED_SECONDS } = require('./problems.js');
 
 /** @typedef {import('./consumers.js').Consumer} Consumer */
@@ -41,7 +40,7 @@ class DueWatch {
         this.#durations = durations;
         this.#lastDue = new Map();
         for (const [queue, count] of [...counts].filter(([, { due }]) => due > 0)) {
-            const live = (consumers.get(inConnectionName(queue)) ?? []).filter(isLive);
+            const live = (consumers.get(queue) ?? []).filter(isLive);
             const belowLimit = live.filter(({ isAtLimit }) => !isAtLimit);
             // With short jobs, a consumer never waits long enough to show that it's at its limit. It
             // moves some due messages with each read, so a large batch can take minutes.

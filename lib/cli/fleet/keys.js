@@ -3,6 +3,8 @@
 // Parses the key and connection names that @imqueue/core, our transport and `imq-announcer drain`
 // use in Redis. See __test__/support/fixtures/keys.json for examples.
 
+const { unescape } = require('node:querystring');
+
 const { decode, isReplyQueue } = require('../../queue/packet.js');
 
 /** The lock that a running drain holds. It's also the prefix for staged keys. */
@@ -15,8 +17,8 @@ const DRAIN_INDEX = 'imqueue-broker:staged';
 const DEAD_SUFFIX = ':dead-letters';
 
 /**
- * Longer keys and connection names are ignored. No real queue comes close, and the patterns below
- * take quadratic time.
+ * Longer keys and queue names are ignored. No real queue comes close, and the patterns for keys take
+ * quadratic time.
  */
 const MAX_NAME_LENGTH = 2000;
 
@@ -31,7 +33,7 @@ const LEASE_PARTS = new RegExp(
 const PROBE = new RegExp(`:doctor:${UUID}`);
 const ID = new RegExp(`^${UUID}$`, 'i');
 const CONNECTION =
-    /^(.+):(reader|writer|watcher|subscription|leases|writer\+outbox):(pid:\d+:host:.*)$/;
+    /^(.+):(reader|writer|watcher|subscription|leases|writer\+outbox)(?:=([^:]+))?:(pid:\d+:host:.*)$/;
 
 /**
  * @param {string} key
@@ -81,14 +83,15 @@ function parseLease(key) {
  * `owner` identifies the process.
  */
 function parseConnectionName(/** @type {string} */ name) {
-    const [, queue, channel, owner] =
-        (name.length <= MAX_NAME_LENGTH && CONNECTION.exec(name)) || [];
-    return queue ? { queue, channel, owner } : undefined;
+    const [, printable, channel, exact, owner] = CONNECTION.exec(name) ?? [];
+    const queue = exact ? unescape(exact) : printable;
+
+    return queue?.length <= MAX_NAME_LENGTH ? { queue, channel, owner } : undefined;
 }
 
-/** How a queue's key appears in connection names, where Redis only allows printable ASCII. */
-function inConnectionName(/** @type {string} */ key) {
-    return key.replace(/[^!-~]/gu, '_');
+/** Whether a key has this prefix, or one derived from it, such as `@imqueue/job`'s. */
+function hasPrefix(/** @type {string} */ key, /** @type {string} */ prefix) {
+    return [':', '-'].some(separator => key.startsWith(prefix + separator));
 }
 
 /**
@@ -129,7 +132,7 @@ module.exports = {
     DRAIN_INDEX,
     DRAIN_LOCK,
     MAX_NAME_LENGTH,
-    inConnectionName,
+    hasPrefix,
     isReplyQueue,
     mayHoldStrayReplies,
     parseConnectionName,

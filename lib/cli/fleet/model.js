@@ -3,14 +3,16 @@
 const { list } = require('../format.js');
 const { distinct } = require('./broker.js');
 const { Durations } = require('./durations.js');
-const { inConnectionName, isReplyQueue } = require('./keys.js');
+const { isReplyQueue } = require('./keys.js');
 const {
     STALLED_SECONDS,
     brokerSymptoms,
     error,
     errorsFirst,
+    largestFirst,
     queueSymptoms,
 } = require('./problems.js');
+const { Reach } = require('./reach.js');
 const { MAX_QUEUES } = require('./scanner.js');
 
 /** @typedef {import('./broker.js').ObservedBroker} ObservedBroker */
@@ -49,6 +51,8 @@ class Fleet {
     brokers = new Map();
     /** The keys of the queues to count on each broker. @type {string[]} */
     queues = [];
+    /** Which process reaches which broker, as of the last snapshot. */
+    reach = new Reach([], () => false);
     /** @type {number | undefined} */
     firstHeartbeatAt;
     /**
@@ -125,7 +129,15 @@ class Fleet {
             [...this.brokers.values()].sort((a, b) => compare(a.address, b.address)),
         );
         const live = all.filter(({ state }) => state !== 'lost');
-        const keys = this.#findQueues(live, now);
+        // A queue doesn't vanish along with the only broker that has its messages.
+        const unreadable = all.filter(({ reading, state }) => state === 'lost' || !reading.counts);
+        const held = new Set(unreadable.flatMap(broker => [...broker.held]));
+        const keys = [
+            ...new Set([
+                ...this.#findQueues(live, now),
+                ...[...held].filter(key => !isReplyQueue(key)),
+            ]),
+        ];
         const named = keys.filter(key => !isReplyQueue(key));
         const shown = named.slice(0, MAX_QUEUES).sort(compare);
         const isDiscovered = this.isDiscovered(now);
@@ -140,10 +152,16 @@ class Fleet {
 
         this.#symptoms = durations;
         this.queues = [...shown, ...keys.filter(isReplyQueue)];
+        this.reach = new Reach(live, hasLasted);
         const fromBrokers = all.flatMap(broker => [...brokerSymptoms(broker, this.#prefix, now)]);
         const fromQueues = this.queues.flatMap(key => [
-            ...queueSymptoms(key, this.nameOf(key), live, hasLasted),
+            ...queueSymptoms(key, this.nameOf(key), live, hasLasted, this.reach),
         ]);
+        const fromServices = [...fromQueues, ...this.reach.symptoms];
+        const queues = shown.map(key => ({
+            name: this.nameOf(key),
+            ...totals(key, live, isDiscovered, held.has(key)),
+        }));
 
         if (isDiscovered && all.every(({ removed }) => removed)) {
             fromBrokers.push(
@@ -152,7 +170,7 @@ class Fleet {
         }
         const problems = errorsFirst([
             ...confirm(fromBrokers, (id, ms) => durations.hasLasted(id, ms, now)),
-            ...confirm(fromQueues, hasLasted),
+            ...confirm(largestFirst(fromServices, queues), hasLasted),
         ]);
         const unknown = live.flatMap(broker =>
             gapsOf(broker, shown).map(gap => `${broker.address} ${gap}`),
@@ -164,11 +182,7 @@ class Fleet {
         if (named.length > shown.length) {
             unknown.push(`only ${shown.length} of ${named.length} queues are counted`);
         }
-        const queues = shown.map(key => ({
-            name: this.nameOf(key),
-            ...totals(key, live, isDiscovered),
-        }));
-        const hasPending = problems.length < fromBrokers.length + fromQueues.length;
+        const hasPending = problems.length < fromBrokers.length + fromServices.length;
 
         const brokers = all.map(broker => broker.view());
         const missingBrokers = this.#countMissing(live);
@@ -195,10 +209,6 @@ class Fleet {
      */
     #findQueues(/** @type {ObservedBroker[]} */ brokers, /** @type {number} */ now) {
         const found = brokers.flatMap(({ reading }) => reading.found?.queues ?? []);
-        // Connection names can mangle a key, so use the real one once we've seen it.
-        const realKeys = new Map(
-            [...this.#consumedAt.keys(), ...found].map(key => [inConnectionName(key), key]),
-        );
         /**
          * For each queue, the number of brokers where it has exactly one reader and that one is
          * active.
@@ -218,9 +228,8 @@ class Fleet {
         // each broker.
         const consumed = [...soleReaders]
             .filter(([name, count]) => !isReplyQueue(name) || count < lists.length)
-            .map(([name]) => realKeys.get(name) ?? name);
+            .map(([name]) => name);
 
-        realKeys.forEach((key, name) => key !== name && this.#consumedAt.delete(name));
         consumed.filter(key => !isReplyQueue(key)).forEach(key => this.#consumedAt.set(key, now));
         for (const [key, at] of this.#consumedAt) {
             if (now - at > RETENTION_MS || this.#consumedAt.size > MAX_QUEUES) {
@@ -245,8 +254,8 @@ function confirm(
     /** @type {import('./problems.js').Symptom[]} */ symptoms,
     /** @type {import('./problems.js').HasLasted} */ hasLasted,
 ) {
-    return symptoms.flatMap(({ forMs = 0, ...problem }) =>
-        hasLasted(`${problem.code} ${problem.subject}`, forMs) ? [problem] : [],
+    return symptoms.flatMap(({ code, forMs = 0, level, message, subject }) =>
+        hasLasted(`${code} ${subject}`, forMs) ? [{ level, code, subject, message }] : [],
     );
 }
 
@@ -268,10 +277,10 @@ function gapsOf(/** @type {ObservedBroker} */ { reading }, /** @type {string[]} 
  * @param {string} key
  * @param {ObservedBroker[]} live
  * @param {boolean} isDiscovered - whether these are all the brokers
+ * @param {boolean} isHeld - whether the queue had messages on a broker that we can't count anymore
  * @returns {Omit<import('./types.js').QueueView, 'name'>}
  */
-function totals(key, live, isDiscovered) {
-    const name = inConnectionName(key);
+function totals(key, live, isDiscovered, isHeld) {
     const allOwners = new Set();
     const brokers = live.map(({ address, reading: { consumers, counts, found } }) => {
         const {
@@ -284,7 +293,7 @@ function totals(key, live, isDiscovered) {
         const leased = found?.leases ? (found.leases.get(key) ?? 0) : null;
         const owners = new Set();
 
-        for (const { idle, owner } of consumers?.get(name) ?? []) {
+        for (const { idle, owner } of consumers?.get(key) ?? []) {
             if (idle < STALLED_SECONDS) {
                 owners.add(owner);
                 allOwners.add(owner);
@@ -301,7 +310,7 @@ function totals(key, live, isDiscovered) {
             leased,
         };
     });
-    const [exact, atLeast] = /** @type {import('./types.js').Totals[]} */ ([{}, {}]);
+    const [exact, reachable, atLeast] = /** @type {import('./types.js').Totals[]} */ ([{}, {}, {}]);
 
     for (const field of TOTALS) {
         const known = brokers.map(part => part[field]).filter(count => count !== null);
@@ -311,9 +320,10 @@ function totals(key, live, isDiscovered) {
                 : known.reduce((total, count) => total + count, 0);
 
         atLeast[field] = known.length > 0 ? sum : null;
-        exact[field] = isDiscovered && known.length === live.length ? atLeast[field] : null;
+        reachable[field] = isDiscovered && known.length === live.length ? atLeast[field] : null;
+        exact[field] = isHeld && field !== 'consumers' ? null : reachable[field];
     }
-    return { ...exact, atLeast, brokers };
+    return { ...exact, atLeast, reachable, brokers };
 }
 
 module.exports = { Fleet, SLOW_INTERVAL_MS };

@@ -346,11 +346,13 @@ class Observer extends EventEmitter {
                 semaphore: this.#semaphore,
             }),
         };
+        const isRemoved = Boolean(broker.removed);
         const mayConnect = !broker.removed || broker.removed === 'neverAnnounced';
 
         this.#polls.set(broker, poll);
         poll.running ??= poll.poller.poll(this.fleet.queues, mayConnect).then(reading => {
             poll.running = undefined;
+            broker.wasRemovedAtPoll = isRemoved;
             broker.polled(reading, now());
             this.#report(broker);
         });

@@ -4,13 +4,15 @@
 
 const { list, plural } = require('../format.js');
 const { NEEDS_HASH_TAG } = require('./connection.js');
-const { inConnectionName, isReplyQueue } = require('./keys.js');
+const { isReplyQueue } = require('./keys.js');
 
 /** @typedef {import('./broker.js').ObservedBroker} ObservedBroker */
+/** @typedef {import('./consumers.js').Consumer} Consumer */
 /** @typedef {import('./types.js').Problem} Problem */
 /**
- * @typedef {Problem & { forMs?: number }} Symptom - becomes a problem once it has lasted `forMs`,
- *     like a Prometheus alert
+ * @typedef {Problem & { forMs?: number, size?: number }} Symptom - becomes a problem once it has
+ *     lasted `forMs`, like a Prometheus alert. `size` is how many messages it affects, unless
+ *     that's its queue's backlog
  */
 
 /**
@@ -52,6 +54,10 @@ const error = (code, message, subject) => ({ level: 'error', code, subject, mess
 
 /** @type {typeof error} */
 const warning = (code, message, subject) => ({ level: 'warning', code, subject, message });
+
+/** How long a new process may take to connect, since it has to wait for the next heartbeat. */
+const joinMs = (/** @type {{ interval: number }} */ { interval }) =>
+    Math.max(CONFIRM_MS, interval + CONNECT_MS);
 
 /** In cluster mode, all keys in a command must share a hash tag, the part in the first braces. */
 const HASH_TAG = /^[^{]*\{[^}]+\}/;
@@ -99,8 +105,12 @@ function* brokerSymptoms(broker, prefix, now) {
         yield error(fault.code, fault.message, address);
     } else if (removed && removed !== 'unlisted' && !reading.isDraining) {
         const report = removed === 'neverAnnounced' ? error : warning;
-        yield report('notAnnounced', 'is responding but is not announced', address);
-    } else if (failures.length > 0 && !reading.isDraining) {
+        yield {
+            ...report('notAnnounced', 'is responding but is not announced', address),
+            // An older poll may have been answered just before the broker died.
+            forMs: broker.wasRemovedAtPoll ? 0 : Infinity,
+        };
+    } else if (failures.length > 0) {
         const message = `keeps returning errors for ${failures[0].command.toUpperCase()}`;
         yield { ...error('failedCommands', message, address), forMs: failures[1] ? 0 : Infinity };
     }
@@ -130,16 +140,17 @@ function* brokerSymptoms(broker, prefix, now) {
  * @param {string} name
  * @param {ObservedBroker[]} brokers - all brokers except lost ones
  * @param {HasLasted} hasLasted
+ * @param {import('./reach.js').Reach} reach
  * @returns {Generator<Symptom>}
  */
-function* queueSymptoms(key, name, brokers, hasLasted) {
-    const listedAs = inConnectionName(key);
+function* queueSymptoms(key, name, brokers, hasLasted, reach) {
     const parts = brokers.map(({ address, interval, reading, removed }) => ({
         address,
-        // A new consumer can't connect until it receives the broker's next heartbeat.
-        joinMs: Math.max(CONFIRM_MS, interval + CONNECT_MS),
+        interval,
         isUp: !removed,
-        consumers: reading.consumers && (reading.consumers.get(listedAs) ?? []),
+        consumers:
+            reading.consumers &&
+            without(reading.consumers.get(key) ?? [], reach.cutOffFrom(address)),
         // Ignore a draining broker's messages, since they're about to be moved.
         counts: reading.isDraining ? undefined : reading.counts?.get(key),
     }));
@@ -167,13 +178,19 @@ function* queueSymptoms(key, name, brokers, hasLasted) {
         })
         .filter(({ absent }) => absent.length > 0);
     // During a deploy, some consumer is always missing somewhere, but never the same one for long.
-    const missed = lacking
-        .filter(
-            ({ absent, part }) =>
-                absent.filter(owner => hasLasted(`${part.address} ${key} ${owner}`, part.joinMs))
-                    .length > 0,
-        )
-        .map(({ part }) => part);
+    const lasting = lacking
+        .map(({ absent, part }) => ({
+            absent: absent.filter(owner =>
+                hasLasted(`${part.address} ${key} ${owner}`, joinMs(part)),
+            ),
+            part,
+        }))
+        .filter(({ absent }) => absent.length > 0);
+    const missed = lasting.map(({ part }) => part);
+    const absentFrom = (where = parts) =>
+        list([
+            ...new Set(lasting.flatMap(({ absent, part }) => (where.includes(part) ? absent : []))),
+        ]);
     const unread = (all.length > 0 ? missed : parts).filter(hasMessages);
 
     if (lacking.length > 0 && missed.length === 0) {
@@ -187,7 +204,11 @@ function* queueSymptoms(key, name, brokers, hasLasted) {
         const messages = plural(sum('waiting', unread) + sum('overdue', unread), 'message');
 
         yield all.length > 0
-            ? error('missedBroker', `has ${messages} but no consumer on ${addresses(unread)}`, name)
+            ? error(
+                  'missedBroker',
+                  `has ${messages} but no consumer on ${addresses(unread)}. Not reading there: ${absentFrom(unread)}`,
+                  name,
+              )
             : {
                   ...error('noConsumer', `has ${messages} but no consumer`, name),
                   forMs: CONFIRM_MS,
@@ -195,7 +216,7 @@ function* queueSymptoms(key, name, brokers, hasLasted) {
     } else if (missed.length > 0) {
         yield warning(
             'missedBroker',
-            `has consumers that are not reading from ${addresses(missed)}`,
+            `has consumers that are not reading from ${addresses(missed)}: ${absentFrom(missed)}`,
             name,
         );
     } else if (all.length === 0 && up.length > 0 && sum('dead') === 0) {
@@ -206,7 +227,8 @@ function* queueSymptoms(key, name, brokers, hasLasted) {
     }
     yield* orphanedLeases(key, name, brokers);
     if (sum('dead') > 0) {
-        yield warning('deadLetters', `has ${plural(sum('dead'), 'dead letter')}`, name);
+        const size = sum('dead');
+        yield { ...warning('deadLetters', `has ${plural(size, 'dead letter')}`, name), size };
     }
     const atLimit = up
         .flatMap(part => part.consumers ?? [])
@@ -228,8 +250,17 @@ function* queueSymptoms(key, name, brokers, hasLasted) {
     }
     if (sum('due') > 0) {
         const message = `has ${plural(sum('overdue'), 'overdue message')}`;
-        yield { ...error('overdue', message, name), forMs: sum('overdue') > 0 ? 0 : Infinity };
+        yield {
+            ...error('overdue', message, name),
+            forMs: sum('overdue') > 0 ? 0 : Infinity,
+            size: sum('overdue'),
+        };
     }
+}
+
+/** @type {(consumers: Consumer[], owners?: Set<string>) => Consumer[]} */
+function without(consumers, owners) {
+    return owners?.size ? consumers.filter(({ owner }) => !owners.has(owner)) : consumers;
 }
 
 /**
@@ -254,6 +285,7 @@ function* orphanedLeases(key, name, brokers) {
                 name,
             ),
             forMs: dead.length > 0 ? 0 : Infinity,
+            size: count,
         };
     }
 }
@@ -275,12 +307,32 @@ const rank = (/** @type {Problem} */ { code }) => RANKS[code] ?? 0;
 const errorsFirst = problems =>
     problems.toSorted((a, b) => a.level.localeCompare(b.level) || rank(a) - rank(b));
 
+/**
+ * Sorts symptoms by how many messages they affect. The sort is stable.
+ *
+ * @type {(symptoms: Symptom[], queues: import('./types.js').QueueView[]) => Symptom[]}
+ */
+function largestFirst(symptoms, queues) {
+    const backlogs = new Map(
+        queues.map(({ atLeast, name }) => [
+            name,
+            Number(atLeast.waiting) + Number(atLeast.overdue),
+        ]),
+    );
+    const sizeOf = (/** @type {Symptom} */ { size, subject = '' }) =>
+        size ?? backlogs.get(subject) ?? 0;
+
+    return symptoms.toSorted((a, b) => sizeOf(b) - sizeOf(a));
+}
+
 module.exports = {
     CONFIRM_MS,
     STALLED_SECONDS,
     brokerSymptoms,
     error,
     errorsFirst,
+    joinMs,
+    largestFirst,
     queueSymptoms,
     warning,
 };

@@ -4,6 +4,7 @@ const { now } = require('../../util/time.js');
 const { fallback } = require('./connection.js');
 const { LeaseHolders } = require('./leases.js');
 const {
+    hasPrefix,
     isReplyQueue,
     mayHoldStrayReplies,
     parseKey,
@@ -129,7 +130,7 @@ class Scanner {
         const isOurs =
             role === 'lease' ||
             role === 'staged' ||
-            [':', '-'].some(separator => key.startsWith(this.#prefix + separator)) ||
+            hasPrefix(key, this.#prefix) ||
             ['message', 'reply'].includes(await this.#inspect(key, type));
         const isStray =
             role === 'queue' &&

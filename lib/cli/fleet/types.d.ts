@@ -6,7 +6,7 @@ export interface Snapshot {
     missingBrokers: number;
     /** All queues except rpc clients' reply queues. */
     queues: QueueView[];
-    /** Errors first, and causes before their effects. */
+    /** Errors first, causes before their effects, and then the largest queues. */
     problems: Problem[];
     /** Whether something looks wrong but hasn't lasted long enough to count as a problem. */
     hasPending: boolean;
@@ -72,10 +72,22 @@ export interface QueueView extends Totals {
     name: string;
     /**
      * Lower bounds from the brokers that could be counted. The exact totals are `null` unless every
-     * broker was counted.
+     * broker was counted, including a lost one that had some of the queue's messages.
      */
     atLeast: Totals;
+    /** Exact totals that leave out lost brokers. */
+    reachable: Totals;
     brokers: (Totals & { address: string })[];
+}
+
+/** An entry of `reach` in `doctor`'s output. */
+export interface ProcessView {
+    /** `pid:N:host:NAME` */
+    process: string;
+    /** Brokers' addresses. Those that are failing or leaving are in neither list. */
+    misses: string[];
+    /** Where it has open connections, and nothing suggests that they're dead. */
+    reaches: string[];
 }
 
 /** One line of `dead-letters` output. */
@@ -101,7 +113,7 @@ export interface Fault {
 export interface Problem extends Fault {
     /** An `error` means that calls can fail or stall. */
     level: 'error' | 'warning';
-    /** The broker or queue that `message` is about. */
+    /** The broker, queue or process that `message` is about. */
     subject?: string;
 }
 

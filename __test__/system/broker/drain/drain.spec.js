@@ -152,12 +152,25 @@ describe('draining queues', () => {
         }
     });
 
+    testFleet('says who keeps writing long before it times out', async fleet => {
+        const [from] = await fleet.brokers(2);
+        await from.call('CLIENT', 'SETNAME', 'imq:Shop:writer:pid:7:host:api');
+        const send = () => from.call('LPUSH', 'imq:A', message(0));
+
+        expect(await during(fleet.drain(from, '--timeout', '7'), send)).toEqual(
+            exit(1, /waiting: messages keep arriving from pid:7:host:api\n/),
+        );
+    });
+
     testFleet('waits for a running job instead of moving it', async fleet => {
         const [from, to] = await fleet.brokers(2);
         await startJob(from);
 
         expect(await fleet.drain(from, '--timeout', '9')).toEqual(
-            exit(1, /1 running job.*jobs are still running/s),
+            exit(
+                1,
+                /waiting: jobs are still running in pid:7:host:api.*1 running job.*jobs are still running/s,
+            ),
         );
         const drain = fleet.drain(from);
         await drain.process.logged('moving');

@@ -1,7 +1,6 @@
 'use strict';
 
 const {
-    inConnectionName,
     isReplyQueue,
     mayHoldStrayReplies,
     parseConnectionName,
@@ -47,8 +46,12 @@ describe('Redis names', () => {
 });
 
 describe('unusual names', () => {
-    it('have one underscore per space or non-ASCII character when they name a connection', () => {
-        expect(inConnectionName('imq:!a bé😀~\x7f')).toBe('imq:!a_b__~_');
+    it('are read from a connection, however long their encoding is', () => {
+        const queue = `imq:${'Я'.repeat(1900)}`;
+        const name = `imq:${'_'.repeat(1900)}:reader=${encodeURIComponent(queue)}:pid:1:host:a`;
+
+        expect(parseConnectionName(name).queue).toBe(queue);
+        expect(parseConnectionName('imq:_:reader=imq%3A%D0%:pid:1:host:a').queue).toMatch(/^imq:/);
     });
 
     it.each([

@@ -22,8 +22,8 @@ describe('metrics', () => {
             { ...broker, address: 'gone', isUsable: false, state: 'lost' },
         ],
         queues: [
-            { ...counts, brokers: [{ ...counts, address: 'a', waiting: 8 }], name: 'Q' },
-            { ...counts, brokers: [], name: 'Partial', waiting: null },
+            { brokers: [{ ...counts, address: 'a', waiting: 8 }], name: 'Q', reachable: counts },
+            { brokers: [], name: 'Partial', reachable: { ...counts, waiting: null } },
         ],
         unknown: ['full has not responded yet'],
     };
@@ -61,7 +61,7 @@ describe('metrics', () => {
         const names = { address: '\x9b', name: '\x9b' };
         const registry = collectMetrics({
             brokers: [{ ...broker, ...names, pingMs: null }],
-            queues: [{ ...counts, ...names, brokers: [{ ...counts, ...names }] }],
+            queues: [{ ...names, brokers: [{ ...counts, ...names }], reachable: counts }],
             unknown: [],
         });
 

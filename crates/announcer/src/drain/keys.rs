@@ -155,6 +155,11 @@ mod tests {
                 name.is_some_and(|name| name.is_reader),
                 example["channel"] == "reader"
             );
+            if let [Some(queue), Some(channel), Some(owner)] =
+                ["queue", "channel", "owner"].map(|field| example[field].as_str())
+            {
+                assert_eq!(ClientName::format(queue, channel, owner), example["name"]);
+            }
         }
     }
 }

@@ -13,6 +13,7 @@
 //! from the source once its target confirms the write, so a failure can duplicate one batch but
 //! can't lose it.
 
+mod blockers;
 mod error;
 mod keys;
 mod list;
@@ -36,6 +37,7 @@ use indicatif::HumanBytes;
 use tokio::time::{sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
+use self::blockers::Blockers;
 use self::error::DrainError;
 pub(crate) use self::list::{Credentials, ListEntry};
 pub(crate) use self::peers::Discovery;
@@ -161,6 +163,7 @@ struct Drain {
     last_turn: String,
     /// Queues that had a reader on the source when the drain started.
     read_queues: BTreeSet<String>,
+    blockers: Blockers,
 }
 
 impl Drain {
@@ -199,6 +202,7 @@ impl Drain {
             checked_at: started_at,
             last_turn: String::new(),
             read_queues: BTreeSet::new(),
+            blockers: Blockers::default(),
             options,
         })
     }
@@ -367,13 +371,6 @@ impl Drain {
         let clients = self.source.clients().await?;
         let stats = self.source.write_stats().await?;
         self.plan = Plan::new(keys, clients.as_deref(), &self.options.prefixes, reclaim);
-        if self.leaving_since.is_none() {
-            let readers = clients
-                .into_iter()
-                .flatten()
-                .filter(|client| client.is_reader);
-            self.read_queues = readers.map(|reader| reader.queue).collect();
-        }
         self.scan_time = started_at.elapsed();
         PROGRESS.set_length(self.moved() + self.plan.messages());
 
@@ -381,6 +378,21 @@ impl Drain {
         self.write_stats = stats;
         if has_arrivals {
             self.last_arrival = Instant::now();
+        }
+        let clients = clients.unwrap_or_default();
+        self.blockers
+            .add_senders(mem::take(&mut self.source.senders));
+        match self.leaving_since {
+            None => {
+                let readers = clients.into_iter().filter(|client| client.is_reader);
+                self.read_queues = readers.map(|reader| reader.queue).collect();
+            }
+            // Until then, services are still learning that the broker is leaving.
+            Some(since) if since.elapsed() > HANDOVER => {
+                self.blockers
+                    .report(has_arrivals, &self.plan.running, &clients);
+            }
+            Some(_) => {}
         }
         Ok(has_arrivals)
     }

@@ -125,7 +125,7 @@ impl Plan {
         for key in keys {
             let is_ours = |queue: &str| {
                 key.has_messages
-                    || connected.contains(&*printable(queue))
+                    || connected.contains(queue)
                     || prefixes.iter().any(|prefix| queue.starts_with(prefix))
             };
             let (destination, origin) = match Layout::parse(&key.name, key.key_type) {
@@ -142,7 +142,7 @@ impl Plan {
                         ..
                     } = lease;
                     let has_worker = clients.is_none()
-                        || owner.map_or(read.contains(&*printable(queue)), |owner| {
+                        || owner.map_or(read.contains(queue), |owner| {
                             owners.contains(&*printable(owner))
                         });
                     let has_heartbeat = lease.consumer_and_number().is_some();

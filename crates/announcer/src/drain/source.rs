@@ -122,6 +122,8 @@ pub(super) struct Source {
     overrides: Vec<(&'static str, String)>,
     /// Whether an earlier drain had already taken this Redis out of the fleet.
     pub(super) was_leaving: bool,
+    /// The processes or addresses that [`Self::clients`] has seen sending a message.
+    pub(super) senders: Vec<String>,
     /// `INFO` from the start of the drain, used to detect restarts and evictions.
     baseline: InfoDict,
 }
@@ -136,6 +138,7 @@ impl Source {
             published: None,
             sequence: 1000 * imqueue_common::unix_millis(),
             overrides: Vec::new(),
+            senders: Vec::new(),
             was_leaving: false,
             baseline: InfoDict::new(""),
         };
@@ -334,7 +337,12 @@ impl Source {
                     .find_map(|pair| pair.strip_prefix(name))
                     .unwrap_or_default()
             };
-            let Some(name) = ClientName::parse(field("name=")) else {
+            let name = ClientName::parse(field("name="));
+            if matches!(field("cmd="), "lpush" | "rpush") && matches!(field("idle="), "0" | "1") {
+                let sender = name.as_ref().map_or(field("addr="), |name| &name.owner);
+                self.senders.push(sender.to_owned());
+            }
+            let Some(name) = name else {
                 continue;
             };
             if matches!(self.published, Some((Phase::Leaving, _)))

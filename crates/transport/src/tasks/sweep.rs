@@ -229,7 +229,7 @@ impl Sweep<'_> {
                 .context
                 .receivers()
                 .into_iter()
-                .map(|receiver| printable(&receiver.queue));
+                .map(|receiver| receiver.queue.to_string());
             let connected = self
                 .clients(self.broker)
                 .await?
@@ -256,7 +256,10 @@ impl Sweep<'_> {
     }
 
     /// Removes these queues' keys from the orphan list. They all start with the queue's own key.
+    ///
+    /// A connection's name may only have the queue's printable form, so that's enough to spare it.
     fn spare_keys_of(&mut self, queues: &BTreeSet<String>) {
+        let queues = BTreeSet::from_iter(queues.iter().map(|queue| printable(queue)));
         self.orphans.retain(|key, _| {
             let key = printable(key);
             let mut ends = key

@@ -12,6 +12,7 @@ const { error, warning } = require('../../fleet/problems.js');
 const { list, plural } = require('../../format.js');
 const { checkDeliveryModes } = require('./delivery-modes.js');
 const { checkHandshake } = require('./handshake.js');
+const { checkProgress } = require('./progress.js');
 const {
     delayedMessage,
     event,
@@ -311,12 +312,17 @@ async function* checkKeepalive(/** @type {Connection} */ { execute }) {
     }
 }
 
-function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
+async function* checkQueues(/** @type {Facts} */ facts) {
+    const { observer, snapshot } = facts;
     const { brokers, problems, queues, unknown } = snapshot;
+    const hasProcesses = [...observer.fleet.brokers.values()].some(
+        ({ reading }) => reading.processes?.size,
+    );
 
+    yield* checkProgress(facts);
     yield* problems.filter(({ subject }) => subject && !observer.fleet.brokers.has(subject));
     yield* brokers.length > 0 ? unknown : ['no brokers found'];
-    if (queues.length === 0 && unknown.length === 0) {
+    if (queues.length === 0 && unknown.length === 0 && !hasProcesses) {
         yield 'no services are connected, and no messages are waiting';
     }
 }

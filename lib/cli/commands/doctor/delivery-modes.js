@@ -24,7 +24,7 @@ function* checkDeliveryModes(readers, isRequired) {
     const isUsed = readers.some(([, consumers]) => consumers.some(one => one.isAtLeastOnce));
 
     if (readers.length === 0) {
-        yield 'no services or clients are connected';
+        yield 'no services or clients are reading a queue';
     }
     for (const [key, processes] of services) {
         const unprotected = [...processes.keys()].filter(name => !processes.get(name));

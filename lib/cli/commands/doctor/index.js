@@ -5,6 +5,7 @@ const { subscribe } = require('node:diagnostics_channel');
 const { Observer } = require('../../fleet/observer.js');
 const { errorsFirst } = require('../../fleet/problems.js');
 const { list, printable, printableJson, sentence, statusLine } = require('../../format.js');
+const { reachTable } = require('../../tables.js');
 const { advise } = require('./advice.js');
 const { runChecks } = require('./checks.js');
 
@@ -13,7 +14,9 @@ const { runChecks } = require('./checks.js');
 
 /** Tests the fleet and reports what to fix first. Resolves with 1 if there are errors. */
 exports.run = async (/** @type {Settings} */ settings) => {
-    const results = await runChecks(await collectFacts(settings));
+    const facts = await collectFacts(settings);
+    const reach = settings.queues ? facts.observer.fleet.reach.view() : [];
+    const results = await runChecks(facts);
     const findings = errorsFirst(results.flatMap(result => result.findings)).map(problem => {
         return { ...problem, fix: advise(problem.code, settings) };
     });
@@ -25,10 +28,13 @@ exports.run = async (/** @type {Settings} */ settings) => {
 
     if (settings.json) {
         const passed = results.filter(result => result.passed).map(({ check }) => check);
-        console.log(printableJson({ ok, first, findings, skipped, passed }));
+        console.log(printableJson({ ok, first, findings, skipped, passed, reach }));
     } else {
         results.forEach(result => print(result, settings));
         printSkipped(results);
+        if (reach.length > 0) {
+            console.log(['', ...reachTable(reach)].join('\n'));
+        }
         console.log(
             `\n${ok ? conclude(results) : statusLine('error', `Fix this first: ${sentence(first)}`)}`,
         );
@@ -40,14 +46,20 @@ exports.run = async (/** @type {Settings} */ settings) => {
 function conclude(/** @type {Result[]} */ results) {
     const unchecked = results.filter(({ skipped }) => skipped.length > 0).map(({ check }) => check);
     const [leaseFault] = results.find(({ check }) => check === 'leases')?.findings ?? [];
+    const doubt = results
+        .flatMap(({ findings }) => findings)
+        .find(({ code }) => ['missedBroker', 'noProgress'].includes(code));
 
     if (results.every(({ passed }) => passed)) {
         return 'All checks passed.';
     }
-    const verdict = leaseFault
-        ? `Services will work, but not with atLeastOnce or safeDelivery: ${printable(sentence(leaseFault))}.`
-        : 'No errors found.';
+    let verdict = 'No errors found.';
 
+    if (leaseFault) {
+        verdict = `Services will work, but not with atLeastOnce or safeDelivery: ${printable(sentence(leaseFault))}.`;
+    } else if (doubt) {
+        verdict = `No errors found, but ${printable(sentence(doubt))}.`;
+    }
     return unchecked.length > 0
         ? `${verdict} Not fully checked: ${unchecked.join(', ')}.`
         : verdict;
@@ -70,9 +82,15 @@ function print({ check, findings, passed }, settings) {
     if (passed) {
         console.log(statusLine('passed', `${check}: ${passed}`));
     }
-    // Print each kind of problem once, however many brokers or queues it affects.
-    for (const code of new Set(findings.map(finding => finding.code))) {
-        const [first, ...others] = errorsFirst(findings.filter(finding => finding.code === code));
+    // Print each kind of problem once, however many brokers, queues or processes it affects.
+    const kindOf = (/** @type {Result['findings'][0]} */ { code, level, subject }) =>
+        subject?.startsWith('pid:') ? `${level} ${code}` : code;
+
+    for (const kind of new Set(findings.map(kindOf))) {
+        const [first, ...others] = errorsFirst(
+            findings.filter(finding => kindOf(finding) === kind),
+        );
+        const { code } = first;
         const also =
             others.length > 0
                 ? `. Also: ${list(others.map(finding => String(finding.subject)))}`

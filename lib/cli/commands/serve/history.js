@@ -22,7 +22,7 @@ class History {
     }
 
     /**
-     * Returns the series with the highest peaks.
+     * Returns the series that are highest now. Any room left goes to the highest peaks.
      *
      * @returns {import('../../fleet/types.js').Chart}
      */
@@ -33,7 +33,10 @@ class History {
             );
             return { name, values, peak: Math.max(...values.map(Number)) };
         });
-        const top = all.toSorted((a, b) => b.peak - a.peak).slice(0, MAX_SERIES);
+        const latest = (/** @type {(typeof all)[0]} */ { values }) => Number(values.at(-1));
+        const top = all
+            .toSorted((a, b) => latest(b) - latest(a) || b.peak - a.peak)
+            .slice(0, MAX_SERIES);
 
         return {
             times: this.#samples.map(({ time }) => time),

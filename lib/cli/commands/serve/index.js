@@ -23,6 +23,7 @@ const { WorkCounter } = require('./work.js');
 /** @typedef {Record<string, (query: URLSearchParams) => Reply | Promise<Reply>>} Routes */
 
 const MAX_CHANGES = 10;
+const SCRIPTS = ['page.mjs', 'banner.mjs', 'charts.mjs', 'dom.mjs', 'table.mjs', 'tables.mjs'];
 
 /** The maximum fraction of time to spend rendering each page, however often it's requested. */
 const RENDER_SHARE = 0.1;
@@ -133,7 +134,9 @@ function createRoutes(/** @type {Observer} */ observer) {
     return {
         '/': file('./page/index.html', 'html'),
         '/page.css': file('./page/page.css', 'css'),
-        '/page.mjs': file('./page/page.mjs', 'javascript'),
+        ...Object.fromEntries(
+            SCRIPTS.map(name => [`/${name}`, file(`./page/${name}`, 'javascript')]),
+        ),
         '/uplot.css': file('uplot/dist/uPlot.min.css', 'css'),
         '/uplot.js': file('uplot/dist/uPlot.iife.min.js', 'javascript'),
         '/fleet.json': cached(observer, () => json({ ...observer.snapshot, changes, charts })),

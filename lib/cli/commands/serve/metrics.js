@@ -86,7 +86,7 @@ function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ s
 
     for (const [field, name, help] of QUEUE_METRICS) {
         /** @type {Sample[]} */
-        const sums = queues.map(queue => [{ queue: queue.name }, queue[field]]);
+        const sums = queues.map(queue => [{ queue: queue.name }, queue.reachable[field]]);
         const parts = queues.flatMap(({ name: queue, brokers: all }) =>
             all.map(
                 part =>
