@@ -46,8 +46,8 @@ async function* checkProgress({ observer: { fleet }, settings, snapshot }) {
                 yield warning('noProgress', message, fleet.nameOf(key));
             }
         }
-    } catch (/** @type {any} */ { message }) {
-        yield `cannot tell whether handlers finish: ${message}`;
+    } catch (error) {
+        yield `cannot tell whether handlers finish: ${/** @type {Error} */ (error).message}`;
     }
 }
 

@@ -23,7 +23,14 @@ const { WorkCounter } = require('./work.js');
 /** @typedef {Record<string, (query: URLSearchParams) => Reply | Promise<Reply>>} Routes */
 
 const MAX_CHANGES = 10;
-const SCRIPTS = ['page.mjs', 'banner.mjs', 'charts.mjs', 'dom.mjs', 'table.mjs', 'tables.mjs'];
+const SCRIPTS = [
+    'page.mjs',
+    'banner.mjs',
+    'charts.mjs',
+    'dom.mjs',
+    'sortable-table.mjs',
+    'tables.mjs',
+];
 
 /** The maximum fraction of time to spend rendering each page, however often it's requested. */
 const RENDER_SHARE = 0.1;

@@ -103,8 +103,8 @@ fn only_leased_reads_outgrow_64_messages_and_they_finish_sooner() {
         assert_eq!(worker.numbers(), Vec::from_iter(0..BACKLOG));
         (ticks, worker.batch_sizes().into_iter().max())
     });
-    assert_eq!(unleased, Some(64));
-    assert!(matches!(leased, Some(200..=256)), "{leased:?}");
+    // Pipelining splits the reads up just before one would reach the limit of 256.
+    assert_eq!((unleased, leased), (Some(64), Some(232)));
     assert!(
         3 * leased_ticks < 2 * unleased_ticks,
         "{leased_ticks} {unleased_ticks}"

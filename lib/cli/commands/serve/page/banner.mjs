@@ -13,8 +13,10 @@ export function drawProblems(/** @type {Dashboard} */ { hasPending, problems, un
 
     for (const problem of problems) {
         const kind = `${problem.level}-${problem.code}`;
+        const same = kinds.get(kind) ?? [];
 
-        kinds.set(kind, (kinds.get(kind) ?? []).concat(problem));
+        same.push(problem);
+        kinds.set(kind, same);
     }
     const lines = [...kinds].map(([kind, same]) =>
         line(

@@ -1,20 +1,20 @@
 // The tables of queues, brokers and events.
 
 import { clock, element, find, number, patch } from './dom.mjs';
-import { Table } from './table.mjs';
+import { Table } from './sortable-table.mjs';
 
 /** @typedef {import('../../../fleet/types.js').Dashboard} Dashboard */
 /** @typedef {{ label: string, level?: string, trouble: string }} Verdict */
 /** @typedef {Dashboard['queues'][0] & Verdict} Queue */
 /** @typedef {Dashboard['brokers'][0] & Verdict} Broker */
-/** @typedef {import('./table.mjs').Column<Queue>} QueueColumn */
+/** @typedef {import('./sortable-table.mjs').Column<Queue>} QueueColumn */
 
 /** Each broker's short name, such as `#2`. @type {Map<string, string>} */
 let shortNames = new Map();
 
 const severity = (/** @type {Verdict} */ { level = '' }) => ['warning', 'error'].indexOf(level);
 
-/** @type {import('./table.mjs').Column<Queue | Broker>} */
+/** @type {import('./sortable-table.mjs').Column<Queue | Broker>} */
 const TROUBLE = [severity, ({ trouble }) => element('div', 'trouble', trouble)];
 
 /** @type {Record<string, QueueColumn>} */
@@ -31,7 +31,7 @@ const QUEUE_COLUMNS = {
     'Waiting by broker': byBroker('waiting'),
 };
 
-/** @type {Record<string, import('./table.mjs').Column<Broker>>} */
+/** @type {Record<string, import('./sortable-table.mjs').Column<Broker>>} */
 const BROKER_COLUMNS = {
     Broker: [
         ({ address }) => address,
