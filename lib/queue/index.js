@@ -251,7 +251,7 @@ class Queue {
         try {
             checkSize(payload, this.#pool.settings.maxMessageBytes);
         } catch (error) {
-            this.#pool.failures.tooLarge += 1;
+            this.#pool.counters.failures.tooLarge += 1;
             throw error;
         }
         try {
@@ -262,7 +262,7 @@ class Queue {
             const { code, message } = /** @type {import('../../index.js').SendError} */ (error);
 
             debug('an event on %s failed: %s', channel, message);
-            this.#pool.failures.events += 1;
+            this.#pool.counters.failures.events += 1;
             // Core's `publish()` doesn't reject when a broker is unresponsive, so few services
             // catch rejections. We report an unknown outcome instead of throwing it.
             if (code !== 'ERR_OUTCOME_UNKNOWN') {
@@ -359,7 +359,7 @@ class Queue {
      * @returns {Promise<boolean>} false if any of the manager's messages failed during the shutdown
      */
     async #shutDownOnSignal() {
-        const failedBefore = this.#pool.failures.messages;
+        const failedBefore = this.#pool.counters.failures.messages;
         const deadline = now() + shutdownTimeoutMs();
         const stopped = this.stop();
 
@@ -369,7 +369,7 @@ class Queue {
         await Promise.all([stopped, this.destroy()]);
         // A closed transport has no exit hook, so write the pending log summaries ourselves.
         this.#pool.logger.flush();
-        return this.#pool.failures.messages === failedBefore;
+        return this.#pool.counters.failures.messages === failedBefore;
     }
 
     /**
@@ -445,7 +445,7 @@ class Queue {
     }
 
     #openReader(/** @type {Transport} */ transport) {
-        const { handlerStats, settings: managerSettings } = this.#pool;
+        const { counters, settings: managerSettings } = this.#pool;
         const skipLateCalls = managerSettings.skipLateCalls && !this.#isReplyQueue;
         const settings = readerSettings(this.#imq.options, { ...managerSettings, skipLateCalls });
         const receiver = new Reader(++lastId, transport, {
@@ -463,7 +463,7 @@ class Queue {
             running: this.#running,
             send: (to, message) => this.send(to, message),
             skipLateCalls,
-            counters: this.#isReplyQueue ? undefined : handlerStats.of(this.#imq.name),
+            counters: this.#isReplyQueue ? undefined : counters.handlerStats.of(this.#imq.name),
         });
 
         debug('queue %s: started reading with %j', this.#key, settings);

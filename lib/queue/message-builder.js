@@ -76,7 +76,7 @@ class MessageBuilder {
     #encode(envelope, to) {
         const { from, id, message } = envelope;
         const { options } = this.#imq;
-        const { failures, logger } = this.#pool;
+        const { counters, logger } = this.#pool;
         const { maxMessageBytes } = this.#pool.settings;
 
         try {
@@ -84,7 +84,7 @@ class MessageBuilder {
         } catch (/** @type {any} */ error) {
             const reply = errorReply(from, to, message, error);
 
-            failures.tooLarge += Number(error?.code === 'ERR_MESSAGE_TOO_LARGE');
+            counters.failures.tooLarge += Number(error?.code === 'ERR_MESSAGE_TOO_LARGE');
             if (!reply) {
                 throw error;
             }
