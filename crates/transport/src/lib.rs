@@ -88,8 +88,8 @@ mod worker;
 pub use api::log_code::LogCode;
 pub use api::{
     Auth, BrokerAddress, BrokerState, BrokerStats, CallOptions, Command, Credentials,
-    CredentialsQuery, Dispatch, HeartbeatAge, Notification, Outgoing, Publication, QueueOptions,
-    ReceiverKind, Request, Settings, Stats, Tracking,
+    CredentialsQuery, Dispatch, HeartbeatAge, LogCause, Notification, Outgoing, Publication,
+    QueueOptions, ReceiverKind, Request, Settings, Stats, Tracking,
 };
 pub use handle::Transport;
 pub use leases::{HandlerOutcome, LeaseLimits, QueueStats};

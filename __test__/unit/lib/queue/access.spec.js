@@ -109,12 +109,12 @@ it.each([
 });
 
 it.each([
-    ['suggests a password after NOAUTH', 'NOAUTH', true],
-    ["doesn't suggest a password after WRONGPASS", 'WRONGPASS', false],
-])('a failed connection %s', async (_, reply, hasAdvice) => {
+    ['suggests a password if one is missing', 'passwordMissing', true],
+    ["doesn't suggest a password otherwise", null, false],
+])('a failed connection %s', async (_, cause, hasAdvice) => {
     const { logged, native } = await startQueue();
 
-    await native.emit('onLog', 'warn', 'code', 'a:1', `cannot connect (${reply})`, 0);
+    await native.emit('onLog', 'warn', 'code', 'a:1', 'some text', 0, cause);
 
     expect(logged('warn', 'code')[0].includes('Pass `password`')).toBe(hasAdvice);
 });

@@ -3,8 +3,17 @@
 const { settle } = require('./virtual-time.js');
 
 const ENDPOINT = '10.0.0.1:6379';
-const OUTCOMES = ['finished', 'finishedAfterDestroy', 'undecodable', 'failed'];
-const TRACKING = ['off', 'lazy', 'eager'];
+
+/** The addon's enums. Their values are numbers there, which lib/ must not depend on. */
+const ENUMS = {
+    HandlerOutcome: {
+        Failed: 'failed',
+        Finished: 'finished',
+        FinishedAfterDestroy: 'finishedAfterDestroy',
+        Undecodable: 'undecodable',
+    },
+    Tracking: { Eager: 'eager', Lazy: 'lazy', Off: 'off' },
+};
 
 /** The methods that complete through `onDone`, with their argument names after the request ID. */
 const REQUESTS = {
@@ -77,7 +86,7 @@ class FakeTransport {
             packet,
             sender,
             seq,
-            tracking: TRACKING[tracking],
+            tracking,
             waits,
         });
         return waits;
@@ -88,7 +97,7 @@ class FakeTransport {
     }
 
     handlerFinished(id, outcome, isUrgent) {
-        this.outcomes.push({ id, isUrgent, outcome: OUTCOMES[outcome] });
+        this.outcomes.push({ id, isUrgent, outcome });
     }
 
     stats(each) {
@@ -162,4 +171,4 @@ class FakeTransport {
     }
 }
 
-module.exports = { ENDPOINT, FakeTransport };
+module.exports = { ENDPOINT, ENUMS, FakeTransport };

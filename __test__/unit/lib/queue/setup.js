@@ -6,7 +6,7 @@ const { EventEmitter } = require('node:events');
 
 const time = require('./virtual-time.js');
 const { aServer, createFakePackage } = require('../../../support/fake-package.js');
-const { ENDPOINT, FakeTransport } = require('./fake-transport.js');
+const { ENDPOINT, ENUMS, FakeTransport } = require('./fake-transport.js');
 
 /** The name of an rpc client's reply queue. */
 const CLIENT = 'Caller-1:client';
@@ -43,6 +43,7 @@ function setUp(managerOptions) {
     const { binding, listener, logger } = fake;
     const natives = [];
 
+    Object.assign(binding, ENUMS);
     binding.Transport = class extends FakeTransport {
         constructor(...args) {
             super(...args);

@@ -202,6 +202,7 @@ impl Authenticator {
             subject: Arc::clone(&self.endpoint),
             message: format!("{}: {problem}", self.endpoint),
             count: 0,
+            cause: None,
         });
     }
 }
