@@ -12,6 +12,8 @@ const { ROOT } = require('./repository.js');
 /** A user's project outside this repository. Install scripts are disabled, so nothing compiles. */
 class Project {
     directory = mkdtempSync(join(tmpdir(), 'imqueue-project-'));
+    /** How long each command may take, in milliseconds. */
+    timeout = 150_000;
     env = {
         ...process.env,
         // `npm run` points this at our repository.
@@ -34,7 +36,7 @@ class Project {
 
     /** Runs a command in the project, and resolves with its stdout. Rejects if it fails. */
     async run(command, ...args) {
-        const options = { cwd: this.directory, env: this.env, timeout: 150_000 };
+        const options = { cwd: this.directory, env: this.env, timeout: this.timeout };
         const { stdout } = await promisify(execFile)(command, args, options).catch(error => {
             throw new Error(`${error.message}${error.stdout}`);
         });
