@@ -11,7 +11,7 @@
 // The release workflow uses trusted publishing instead of a token: npm accepts the identity that
 // GitHub gives the job. That only works for existing packages, hence `--reserve`.
 //
-// Set REPOSITORY_URL to the repository's URL. See CONTRIBUTING.md for NPM_SCOPE. The script is safe
+// Set REPOSITORY_URL to the repository's URL. See RELEASING.md for NPM_SCOPE. The script is safe
 // to rerun at any point, and doesn't modify the checkout.
 
 const assert = require('node:assert/strict');
@@ -159,7 +159,7 @@ function checkInstallSteps() {
 
     assert.ok(
         stale.length === 0,
-        `the docs still describe an unpublished package, at ${stale.join(', ')}. See "One-time setup" in CONTRIBUTING.md`,
+        `the docs still describe an unpublished package, at ${stale.join(', ')}. See "One-time setup" in RELEASING.md`,
     );
 }
 

@@ -8,6 +8,7 @@ const SOURCES = [
     'docs',
     'CHANGELOG.md',
     'CONTRIBUTING.md',
+    'RELEASING.md',
     'SECURITY.md',
     'deploy/helm/imqueue-fleet/README.md',
 ];

@@ -1,5 +1,5 @@
 # Pushing a tag publishes that version. A manual run is a rehearsal, which builds and checks without
-# publishing. Every job is safe to rerun. See CONTRIBUTING.md for the steps.
+# publishing. Every job is safe to rerun. See RELEASING.md for the steps.
 # npm trusts this file and the `release` environment by name, so don't rename them.
 name: Release
 

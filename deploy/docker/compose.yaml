@@ -1,5 +1,5 @@
 # A fleet with signed heartbeats, its dashboard, and the example service and client.
-# See docs/deployment.md for usage.
+# See docs/brokers.md for usage.
 name: imqueue
 
 x-build: &build

@@ -4,10 +4,16 @@ const guides = (...names) => names.map(name => `docs/${name}.md`);
 
 const SECTIONS = {
     'Getting started': ['index.md', ...guides('install', 'concepts', 'migrating', 'production')],
-    'Message delivery': guides('guarantees', 'jobs', 'routing', 'leases', 'overload'),
-    'Your services': guides('imqueue-job', 'hosts', 'generated-service', 'tools', 'compatibility'),
+    'Message delivery': guides('guarantees', 'jobs', 'delivery', 'overload'),
+    'Your services': guides(
+        'imqueue-job',
+        'shutdown',
+        'generated-service',
+        'tools',
+        'compatibility',
+    ),
     'Running brokers': [
-        ...guides('deployment', 'managed-redis', 'drain', 'scale', 'security', 'acl'),
+        ...guides('brokers', 'managed-redis', 'drain', 'scale', 'security', 'acl'),
         'deploy/helm/imqueue-fleet/README.md',
     ],
     Operations: guides('monitoring', 'troubleshooting'),

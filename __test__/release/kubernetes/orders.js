@@ -30,7 +30,7 @@ class Orders {
         const service = deployment('orders', 0, ['node', `${FOLDER}/${ORDERS}`, 'service'], ORDERS);
         const pod = service.spec.template.spec;
 
-        // Let in-flight calls finish on scale-down. See "Graceful shutdown" in docs/production.md.
+        // Let in-flight calls finish on scale-down. See docs/shutdown.md.
         pod.containers[0].env = [{ name: 'IMQ_SHUTDOWN_TIMEOUT', value: '3000' }];
         pod.terminationGracePeriodSeconds = 8;
 

@@ -24,7 +24,7 @@ function blocks(title, language) {
     return section.match(new RegExp(`(?<=^\`{3}${language}\n).*?(?=\n\`{3})`, 'gms'));
 }
 
-const readme = readSource('README.md');
+const readme = readSource('docs/install.md');
 const [dev, ...examples] = blocks('A service and a client', 'sh')[0].split('\n');
 const [setUp, tryIt] = blocks('Your own project', 'sh');
 

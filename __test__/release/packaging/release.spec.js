@@ -1,6 +1,6 @@
 'use strict';
 
-// Rehearses the npm part of "Releases" in CONTRIBUTING.md, against a local registry.
+// Rehearses the npm part of RELEASING.md, against a local registry.
 
 const { copyFileSync, cpSync, existsSync, readdirSync } = require('node:fs');
 const { delimiter, dirname, join } = require('node:path');

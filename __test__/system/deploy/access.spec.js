@@ -64,7 +64,7 @@ describe('an anonymous FLUSHALL', () => {
 
     testFleet('fails after the documented Debian setup', async fleet => {
         const broker = await fleet.broker({ announcer: null });
-        const [, settings] = /^CONFIG SET (.*)/m.exec(readSource('docs/deployment.md'));
+        const [, settings] = /^CONFIG SET (.*)/m.exec(readSource('docs/brokers.md'));
         const words = settings.replace('$(cat password)', 'secret').replace('""', '').split(' ');
 
         await broker.call('CONFIG', 'SET', ...words);

@@ -145,7 +145,7 @@ it('gives each broker a volume with an append-only file by default', () => {
     expect(ofKind(objects, 'HorizontalPodAutoscaler')[0].spec.scaleTargetRef.kind).toBe(kind);
 });
 
-it.each(['docs/deployment.md', 'deploy/helm/imqueue-fleet/README.md'])(
+it.each(['docs/brokers.md', 'deploy/helm/imqueue-fleet/README.md'])(
     'needs no StorageClass with the opt-out in %s',
     page => {
         const text = readSource(page);

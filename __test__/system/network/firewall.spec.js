@@ -15,7 +15,7 @@ const chain = (type, hook, rule) =>
     `add chain inet filter ${hook} { type ${type} hook ${hook} priority 0; }; ` +
     `add rule inet filter ${hook} ${rule}`;
 const OWN_HOSTS_ONLY = chain('filter', 'input', 'udp dport 63000 ip saddr != 10.77.0.0/24 drop');
-const [, DOCUMENTED_RULE] = /^sudo nft (.*)/m.exec(readSource('docs/deployment.md'));
+const [, DOCUMENTED_RULE] = /^sudo nft (.*)/m.exec(readSource('docs/discovery.md'));
 
 /** Runs a test with one of our processes, on a host that has these rules and receives unicasts. */
 async function behindFirewall(rules, test) {
@@ -61,7 +61,7 @@ describeHosts('the relay behind a firewall', () => {
     );
 
     it.concurrent.each([
-        ['has the rule from deployment.md', [OWN_HOSTS_ONLY, DOCUMENTED_RULE]],
+        ['has the rule from discovery.md', [OWN_HOSTS_ONLY, DOCUMENTED_RULE]],
         ["rewrites the copies' source", [chain('nat', 'postrouting', 'masquerade random')]],
         ['rewrites it to 127.0.0.1', [chain('nat', 'postrouting', 'oif lo snat ip to 127.0.0.1')]],
     ])('works without a warning if it %s', (_, rules) =>

@@ -105,9 +105,9 @@ describe("a service's tests", () => {
         expect(code).toBe(0);
     });
 
-    function writeReadmeExample() {
+    function writeDocsExample() {
         const [, name, source] = /Save it as `(.*?)`.*?```js\n(.*?)```/s.exec(
-            readSource('README.md'),
+            readSource('docs/your-tests.md'),
         );
 
         mkdirSync(path.join(directory, 'node_modules'));
@@ -116,8 +116,8 @@ describe("a service's tests", () => {
         return source;
     }
 
-    it("don't hear each other if they're copies of the README's example", async () => {
-        const source = writeReadmeExample();
+    it("don't hear each other if they're copies of the example in your-tests.md", async () => {
+        const source = writeDocsExample();
         // Both copies listen before either announces, and check what they heard once both are done.
         const copy = (own, other) => `${source.replace('6379', own)}
             const { existsSync, writeFileSync } = require('node:fs');
@@ -145,8 +145,8 @@ describe("a service's tests", () => {
         expect(stderr).toMatch(/^Tests:\s+4 passed, 4 total$/m);
     });
 
-    it("pass if they're the README's example, as printed", async () => {
-        writeReadmeExample();
+    it("pass if they're the example in your-tests.md, as printed", async () => {
+        writeDocsExample();
         const { code, signal, stderr } = await runJest(directory, '--detectOpenHandles');
 
         expect(stderr).toMatch(/^Tests:\s+1 passed, 1 total$/m);

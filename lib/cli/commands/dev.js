@@ -14,7 +14,7 @@ const { startDashboard } = require('./serve/index.js');
 
 const MAX_MEMORY = '256mb';
 
-/** The settings that docs/deployment.md recommends. */
+/** The settings that docs/brokers.md recommends. */
 const ARGS = ['--notify-keyspace-events', 'Ex', '--tcp-keepalive', '15', '--maxmemory', MAX_MEMORY];
 
 /** To fill a broker, we lower `maxmemory` to this and write a key of the same size. */

@@ -1,6 +1,6 @@
 'use strict';
 
-// Tests the recipes in docs/jobs.md, as printed.
+// Tests the recipes in docs/jobs.md and docs/retries.md, as printed.
 
 const { mkdirSync } = require('node:fs');
 const { join } = require('node:path');

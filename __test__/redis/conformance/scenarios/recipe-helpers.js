@@ -1,6 +1,6 @@
 'use strict';
 
-// Runs the code in docs/jobs.md. Only the imports and the manager's port are replaced.
+// Runs the code in docs/jobs.md and docs/retries.md, with only its imports and UDP port replaced.
 
 const { once } = require('node:events');
 
@@ -12,7 +12,7 @@ const AsyncFunction = (async () => {}).constructor;
 
 function codeUnder(heading) {
     const [, code] = new RegExp(`^#+ ${heading}$.*?\`\`\`js\n(.*?)\`\`\``, 'ms').exec(
-        readSource('docs/jobs.md'),
+        readSource('docs/jobs.md') + readSource('docs/retries.md'),
     );
 
     return code.replaceAll(/^import .*/gm, '');

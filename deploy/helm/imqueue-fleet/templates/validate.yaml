@@ -5,7 +5,7 @@
   {{- $owner := dig "metadata" "annotations" "imqueue-fleet/owner" "" . }}
   {{- $isOurs := or (eq .metadata.name (print $fullname "-broker")) (eq $owner (include "fleet.owner" $)) }}
   {{- if and $isOurs $running (ne $running $wanted) }}
-    {{- fail (printf "The change from %q to %q would lose messages. Keep the current values, or install a second release as described in docs/deployment.md." $running $wanted) }}
+    {{- fail (printf "The change from %q to %q would lose messages. Keep the current values, or install a second release as described in docs/kubernetes.md." $running $wanted) }}
   {{- end }}
 {{- end }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,39}$" $fullname) }}
