@@ -48,4 +48,4 @@ jobs:
       - run: npm run test:redis
         # A hang should fail this step, because a job timeout would cancel the job instead.
         timeout-minutes: 30
-      - run: npx jest packaging/readme
+      - run: npx jest packaging/install

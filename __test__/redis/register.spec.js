@@ -329,11 +329,10 @@ describe('setDefaultManager()', () => {
 
 describe('the recipe in imqueue-job.md', () => {
     const JOB = JSON.stringify(require.resolve('../support/fixtures/imqueue-job.js'));
-    const [SETUP, WORKER, PUBLISHER] = readSource('docs/imqueue-job.md')
-        .match(/(?<=```js\n).*?(?=```)/gs)
-        .filter(code => /setDefaultManager|setup\.js/.test(code));
-    const TOOLS = readSource('docs/tools.md');
-    const [BUNDLED_SETUP] = TOOLS.match(/\/\/ setup\.js.*?(?=```)/s);
+    const PAGE = readSource('docs/imqueue-job.md');
+    const [SETUP, WORKER, PUBLISHER, BUNDLED_SETUP] = PAGE.match(/(?<=```js\n).*?(?=```)/gs).filter(
+        code => /setDefaultManager|setup\.js/.test(code),
+    );
     const MAIL = `import { JobQueueWorker } from ${JOB};
         export const worker = new JobQueueWorker({ name: 'Mail' });`;
     let own;
@@ -470,8 +469,8 @@ describe('the recipe in imqueue-job.md', () => {
         expect(await call('LLEN', 'imq-job:Mail')).toBe(1);
     });
 
-    test('the setup.js in tools.md can run twice, as it does in Next.js', async () => {
-        const [line] = TOOLS.match(/^export const manager = .*globalThis.*/m);
+    test('the setup.js for bundlers can run twice, as it does in Next.js', async () => {
+        const [line] = PAGE.match(/^export const manager = .*globalThis.*/m);
 
         write('app/setup.js', adapt(BUNDLED_SETUP.replace(/^export const manager.*/m, line)));
         write(

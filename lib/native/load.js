@@ -133,8 +133,8 @@ function explain(/** @type {unknown} */ error) {
             ' `npm pack`, and Alpine needs its own. Build the missing one from source (needs' +
             ' Rust 1.89 or newer) and pack again. See docs/install.md.',
         '  - Did you install from a git URL? That only builds the binary with npm, and not with' +
-            ' ignore-scripts. Run `npm pack --ignore-scripts=false git+URL`, and install that' +
-            ' tarball instead.',
+            ' ignore-scripts. Clone the repository, run `npm install --include=dev && npm run' +
+            ' build && npm pack`, and install that tarball instead.',
         '  - Did you install from a registry? Reinstall without --omit=optional or --no-optional.',
         "  - Was package-lock.json regenerated? npm 10 can leave out other platforms' packages." +
             ' Delete package-lock.json and node_modules, and install again.',

@@ -3,20 +3,18 @@ import { globSync, readFileSync } from 'node:fs';
 const guides = (...names) => names.map(name => `docs/${name}.md`);
 
 const SECTIONS = {
-    'Getting started': ['index.md', ...guides('install', 'concepts', 'migrating', 'production')],
-    'Message delivery': guides('guarantees', 'jobs', 'delivery', 'overload'),
-    'Your services': guides(
-        'imqueue-job',
-        'shutdown',
-        'generated-service',
-        'tools',
-        'compatibility',
-    ),
-    'Running brokers': [
-        ...guides('brokers', 'managed-redis', 'drain', 'scale', 'security', 'acl'),
-        'deploy/helm/imqueue-fleet/README.md',
+    Guide: ['index.md', ...guides('migrating', 'production', 'brokers', 'jobs', 'diagnosing')],
+    'Your services': [
+        ...guides('install', 'your-tests', 'shutdown', 'generated-service', 'imqueue-job'),
+        ...guides('tools', 'compatibility'),
     ],
-    Operations: guides('monitoring', 'troubleshooting'),
+    Delivery: guides('concepts', 'guarantees', 'failures', 'retries', 'concurrency', 'overload'),
+    Brokers: [
+        ...guides('discovery', 'kubernetes'),
+        'deploy/helm/imqueue-fleet/README.md',
+        ...guides('managed-redis', 'drain', 'scale', 'security', 'acl'),
+    ],
+    Operations: guides('cli', 'monitoring', 'troubleshooting'),
     Reference: [
         ...guides('api'),
         'reference/index.md',

@@ -115,7 +115,7 @@ describe('the native binding', () => {
         expect(message).toContain(process.version);
         expect(message).toContain(`  - Cannot find module './${basename(BUILT)}'\n`);
         expect(message).toContain(`${basename(BUILT)}, version ${version}`);
-        expect(message).toMatch(/git URL.*npm pack --ignore-scripts=false git.*tarball/);
+        expect(message).toMatch(/git URL.*--include=dev && npm run build && npm pack.*tarball/);
         expect(message).toContain('Delete package-lock.json and node_modules');
         expect(message).not.toContain(PLATFORM_PACKAGE);
         expect(message).not.toMatch(/wasi|Require stack|npm has a bug/);

@@ -1,7 +1,6 @@
 'use strict';
 
-// The README's headline figures must match the latest benchmark results. For its code, see
-// __test__/release/packaging/readme.spec.js and test-runners.spec.js.
+// The README's headline figures must match the latest benchmark results.
 
 const { spawnSync } = require('node:child_process');
 

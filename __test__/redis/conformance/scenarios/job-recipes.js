@@ -24,7 +24,9 @@ exports['job recipes: a failing job reaches the error tracker, and then the dead
     scenario(async world => {
         const [mailIsDown, dbIsDown] = [new Error('mail is down'), new Error('the db is down')];
         const [tracked, marked, coreWarnings] = [[], [], []];
-        const code = ['A worker', 'Why a job failed', 'Dead letters'].map(codeUnder).join('');
+        const code = ['A worker', 'Why a job failed', 'Working with dead letters']
+            .map(codeUnder)
+            .join('');
 
         world.options.logger = { ...world.options.logger, warn: line => coreWarnings.push(line) };
         await run(world, code, {

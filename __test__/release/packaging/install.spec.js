@@ -1,8 +1,8 @@
 'use strict';
 
-// Pastes the README's commands and files, and adds nothing to them. The other packages come from a
-// local registry. "Your own project" needs rpc 3, so without `IMQ_CORE_DIR`, that registry has a
-// stand-in.
+// Pastes the examples and the project from docs/install.md, and adds nothing to them. The other
+// packages come from a local registry. The project needs rpc 3, so without `IMQ_CORE_DIR`, that
+// registry has a stand-in.
 
 const { copyFileSync, writeFileSync } = require('node:fs');
 const { join } = require('node:path');
@@ -17,14 +17,14 @@ const FRAMEWORK = ['@imqueue/core', '@imqueue/rpc'];
 const HAS_RPC_3 = !imqueue.coreVersion.startsWith('2.');
 const WARNING = /warn|error|\[\w+\]$/im;
 
-/** Returns the code blocks in a section of the README. */
+/** Returns the code blocks in a section of the page. */
 function blocks(title, language) {
-    const section = readme.split(/^## /m).find(text => text.startsWith(title));
+    const section = page.split(/^## /m).find(text => text.startsWith(title));
 
     return section.match(new RegExp(`(?<=^\`{3}${language}\n).*?(?=\n\`{3})`, 'gms'));
 }
 
-const readme = readSource('docs/install.md');
+const page = readSource('docs/install.md');
 const [dev, ...examples] = blocks('A service and a client', 'sh')[0].split('\n');
 const [setUp, tryIt] = blocks('Your own project', 'sh');
 
@@ -88,7 +88,7 @@ beforeAll(async () => {
     await (HAS_RPC_3
         ? Promise.all(FRAMEWORK.map(name => publish(join(imqueue.directory, 'node_modules', name))))
         : publishStandIn());
-    if (!readme.includes("isn't on npm yet")) {
+    if (!page.includes("isn't on npm yet")) {
         await publish(ROOT);
     }
 
@@ -99,7 +99,7 @@ beforeAll(async () => {
     for (const code of blocks('Your own project', 'ts')) {
         writeFileSync(join(project, /^\/\/ (.*)/.exec(code)[1]), code);
     }
-    await openTerminal(ROOT, dev).logged(/http:\/\/127[^`]+/.exec(readme)[0], 60_000);
+    await openTerminal(ROOT, dev).logged(/http:\/\/127[^`]+/.exec(page)[0], 60_000);
 });
 
 afterAll(async () => {
@@ -118,7 +118,7 @@ it('the examples run from a checkout, without warnings', async () => {
     expect(log).not.toMatch(WARNING);
 });
 
-it("the README's project prints its answer and exits, without warnings", async () => {
+it('the project prints its answer and exits, without warnings', async () => {
     const { callee, caller } = await call(project, tryIt.split('\n'));
 
     expect(await caller.exited).toMatchObject({ code: 0 });
@@ -126,7 +126,7 @@ it("the README's project prints its answer and exits, without warnings", async (
 });
 
 if (HAS_RPC_3) {
-    it("the README's project has no type errors", async () => {
+    it('the project has no type errors', async () => {
         const flags = '--noEmit --strict --skipLibCheck --module nodenext'.split(' ');
         const tsc = [require.resolve('typescript/bin/tsc'), ...flags, '--types', 'node'];
         const typeRoots = ['--typeRoots', join(ROOT, 'node_modules/@types')];
