@@ -75,6 +75,12 @@ it("a checkout's npm ci doesn't need Rust", async () => {
     expect(await project.run('sh', '-c', 'cd checkout && npm ci')).toMatch(/added \d+ packages/);
 });
 
+it("npm ci only needs the manifest and the lockfile, as in the example's Docker image", async () => {
+    await project.run('cp', join(ROOT, 'package.json'), join(ROOT, 'package-lock.json'), '.');
+
+    expect(await project.run('npm', 'ci', '--omit=dev')).toMatch(/added \d+ packages/);
+});
+
 it('the tarball installs without scripts or warnings', async () => {
     const tarball = await project.run('npm', 'pack', '--silent', '--ignore-scripts', ROOT);
 
