@@ -39,8 +39,8 @@ class PoolCounters {
     }
 
     /**
-     * Totals the statistics across the closed transports and these open ones. Many of the names come from Rust, so they're
-     * checked by __test__/redis/stats.spec.js rather than the compiler.
+     * Totals the statistics across the closed transports and these open ones. Many of the names
+     * come from Rust, so they're checked by __test__/redis/stats.spec.js, not the compiler.
      *
      * @param {Iterable<Transport>} transports
      * @returns {{

@@ -192,7 +192,7 @@ fn log_unread_queue(context: &Context, broker: &Broker, queue: &str) {
         subject: format!("{endpoint} {queue}").into(),
         message: format!("{endpoint}: nobody reads {queue} on this broker, so its messages go to other brokers. Check that its consumers can discover and reach this one"),
         count: 0,
-cause: None,
+        cause: None,
     });
 }
 
