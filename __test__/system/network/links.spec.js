@@ -10,6 +10,9 @@ const BROKER = { host: '10.77.0.1', port: 6379, id: 'broker', interval: 0.1 };
 /** Long enough to outlast each link outage, even if the kernel reports the change a second late. */
 const LONG_TIMEOUT = { aliveTimeoutCorrection: 3000 };
 
+// Flapping starts 200 processes in a row, which can take over 30 seconds on a busy machine.
+jest.setTimeout(120_000);
+
 describeHosts('discovery over unstable links', () => {
     const [ANNOUNCING, LISTENING] = [1, 2];
     let lan;
