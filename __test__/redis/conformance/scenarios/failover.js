@@ -209,11 +209,15 @@ exports['failover: a writable replica works if every connection uses it'] = scen
     async (world, primary, replica) => {
         await replicate(replica, primary);
         await replica.call('CONFIG', 'SET', 'replica-read-only', 'no');
-        useList(world, [replica.address], { atLeastOnce: true });
-        await world.queue({ brokers: [replica] });
+        const manager = useList(world, [replica.address], { atLeastOnce: true });
+        const queue = await world.queue({ brokers: [replica] });
+
         await world.connected([replica], ':leases:');
         await world.push(replica, 100);
+        await world.send(queue);
         await world.expect('every job runs', () => world.lost === 0);
+        await world.expect('our copy is released', () => manager.stats().outbox.messages === 0);
+        world.check('nothing is resent', manager.stats().outbox.redelivered === 0);
         await world.expectEqual('every lease is acknowledged', () => leases(world), []);
         world.checkNoMatch('no connection is refused', world.warnings, /not the primary/);
     },

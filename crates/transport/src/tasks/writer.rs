@@ -317,7 +317,10 @@ impl Broker {
                         format!("Redis rejected a poll that \"atLeastOnce\" needs: {error}");
                     context.log_about(self, Level::Warn, LogCode::PollRejected, problem);
                 }
-                Outcome::Polled(poll_result(replies, optional))
+                let mut result = poll_result(replies, optional);
+                // A server that was already a replica when we connected hasn't lost our writes.
+                result.is_replica &= !self.writes_to_replica.get();
+                Outcome::Polled(result)
             }
             (Purpose::Search, reply) if reply.error().is_some() && !reply.is_forbidden() => {
                 Outcome::Found(Vec::new())
