@@ -224,6 +224,22 @@ exports['failover: a writable replica works if every connection uses it'] = scen
     { args: QUICK_SYNC },
 );
 
+exports['failover: resends end after a primary becomes a writable replica'] = scenario(
+    async (world, broker) => {
+        const manager = useList(world, [broker.address], { atLeastOnce: true });
+        const queue = await world.queue({ brokers: [broker] });
+
+        await manager.ready();
+        await broker.call('CONFIG', 'SET', 'replica-read-only', 'no');
+        await broker.call('REPLICAOF', '127.0.0.1', 1);
+        await world.send(queue);
+        await world.expect('the job runs', () => world.lost === 0);
+        await world.expect('our copy is released', () => manager.stats().outbox.messages === 0);
+        world.allowedDuplicates = manager.stats().outbox.redelivered;
+    },
+    { brokers: 1 },
+);
+
 exports["failover: a dead worker's job is recovered while new connections only reach a replica"] =
     scenario(
         async (world, primary, replica) => {

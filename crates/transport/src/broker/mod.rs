@@ -49,8 +49,8 @@ pub(crate) struct Broker {
     pub(crate) run_id: RefCell<Option<String>>,
     /// Whether that Redis is a writable replica.
     pub(crate) writes_to_replica: Cell<bool>,
-    /// Tells a writer on a replica that another connection has reached a primary.
-    pub(crate) primary_found: Notify,
+    /// Tells the writer to reconnect, because its Redis is a replica and there may be a primary.
+    pub(crate) leave_replica: Notify,
     /// Whether we're already using the same Redis under a different address.
     pub(crate) is_duplicate: Cell<bool>,
     /// Whether the source has reported that this broker is leaving the fleet.
@@ -138,7 +138,7 @@ impl Broker {
             address: Cell::new(None),
             run_id: RefCell::default(),
             writes_to_replica: Cell::new(false),
-            primary_found: Notify::new(),
+            leave_replica: Notify::new(),
             has_left: Cell::new(false),
             is_duplicate: Cell::new(false),
             probe_rejection: RefCell::default(),

@@ -101,7 +101,7 @@ impl Broker {
         } else if is_replica(info) {
             Err(not_the_primary("this connection reached a replica"))
         } else if self.writes_to_replica.get() {
-            self.primary_found.notify_waiters();
+            self.leave_replica.notify_waiters();
             Err(not_the_primary(
                 "the connection for writes reached a replica",
             ))

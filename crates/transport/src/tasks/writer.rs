@@ -220,7 +220,7 @@ impl Broker {
                 self.take_last_replies(context).await;
                 "its name has moved".into()
             }
-            () = self.primary_found.notified() => {
+            () = self.leave_replica.notified() => {
                 self.take_last_replies(context).await;
                 "it is a replica".into()
             }
@@ -320,6 +320,10 @@ impl Broker {
                 let mut result = poll_result(replies, optional);
                 // A server that was already a replica when we connected hasn't lost our writes.
                 result.is_replica &= !self.writes_to_replica.get();
+                if result.is_replica {
+                    // A writable replica would accept the resent messages, so look for the primary.
+                    self.leave_replica.notify_waiters();
+                }
                 Outcome::Polled(result)
             }
             (Purpose::Search, reply) if reply.error().is_some() && !reply.is_forbidden() => {
