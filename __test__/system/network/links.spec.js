@@ -10,9 +10,6 @@ const BROKER = { host: '10.77.0.1', port: 6379, id: 'broker', interval: 0.1 };
 /** Long enough to outlast each link outage, even if the kernel reports the change a second late. */
 const LONG_TIMEOUT = { aliveTimeoutCorrection: 3000 };
 
-// Flapping starts 200 processes in a row, which can take over 30 seconds on a busy machine.
-jest.setTimeout(120_000);
-
 describeHosts('discovery over unstable links', () => {
     const [ANNOUNCING, LISTENING] = [1, 2];
     let lan;
@@ -23,6 +20,7 @@ describeHosts('discovery over unstable links', () => {
 
     afterEach(() => lan?.close());
 
+    // This starts 200 processes in a row, which can take over 30 seconds on a busy machine.
     it(`keeps the broker when both links flap ${FLAPS} times`, async () => {
         const programs = await lan.listen([1, 2, 3], LONG_TIMEOUT);
         const announcer = lan.run(ANNOUNCING, 'announce-process.js', BROKER);
@@ -45,7 +43,7 @@ describeHosts('discovery over unstable links', () => {
         expect(removes.map(({ type }) => type)).toEqual(Array(3).fill('down'));
         const answers = await Promise.all(programs.map(program => program.call('servers')));
         expect(answers.map(({ stats }) => stats.receiveErrors)).toEqual([0, 0, 0]);
-    });
+    }, 120_000);
 
     it('keeps the broker when interfaces are replaced or change address', async () => {
         const programs = (

@@ -318,7 +318,7 @@ impl Broker {
                     context.log_about(self, Level::Warn, LogCode::PollRejected, problem);
                 }
                 let mut result = poll_result(replies, optional);
-                // A server that was already a replica when we connected hasn't lost our writes.
+                // If it was already a replica when we connected, there has been no failover.
                 result.is_replica &= !self.writes_to_replica.get();
                 if result.is_replica {
                     // A writable replica would accept the resent messages, so look for the primary.
