@@ -240,6 +240,27 @@ exports['failover: resends end after a primary becomes a writable replica'] = sc
     { brokers: 1 },
 );
 
+exports['failover: a backlog survives the full sync of a demoted primary that stays writable'] =
+    scenario(
+        async (world, demoted, primary) => {
+            const manager = useList(world, [demoted.address], { atLeastOnce: true });
+            const sender = await world.createQueue('Sender').start();
+
+            await world.send(sender);
+            await manager.flush();
+            await demoted.call('CONFIG', 'SET', 'replica-read-only', 'no');
+            // The sync only starts once the sender has resent the job to the same server.
+            await demoted.call('REPLICAOF', '127.0.0.1', 1);
+            await world.expectEqual('the job is resent', () => demoted.call('LLEN', 'imq:Work'), 2);
+            await replicate(demoted, primary);
+            await world.queue({ brokers: [demoted] });
+            await world.expect('the job runs', () => world.lost === 0);
+            await world.expect('our copy is released', () => manager.stats().outbox.messages === 0);
+            world.allowedDuplicates = manager.stats().outbox.redelivered;
+        },
+        { args: QUICK_SYNC },
+    );
+
 exports["failover: a dead worker's job is recovered while new connections only reach a replica"] =
     scenario(
         async (world, primary, replica) => {

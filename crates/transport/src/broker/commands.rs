@@ -1,5 +1,6 @@
 //! Translates router requests into Redis commands.
 
+use std::mem;
 use std::rc::Rc;
 
 use imqueue_common::{DRAINED_KEY, LEAVING_KEY};
@@ -8,6 +9,7 @@ use redis::Cmd;
 
 use super::{Broker, Purpose};
 use crate::broker::delay;
+use crate::broker::replication::Replication;
 use crate::client::connection::{command, even_if_full};
 use crate::client::resp::Reply;
 use crate::routing::{self, Delay, DrainState, Message, MoveStep, PollResult};
@@ -123,11 +125,17 @@ pub(crate) fn drain_state(replies: &[Reply]) -> DrainState {
 }
 
 /// `optional` holds the replies to a poll's ZSCORE and EXISTS commands, and `replies` has the rest.
-pub(crate) fn poll_result(replies: &[Reply], optional: &[Reply]) -> PollResult {
+/// Updates `replication` to the state that the poll saw.
+pub(crate) fn poll_result(
+    replies: &[Reply],
+    optional: &[Reply],
+    replication: &mut Replication,
+) -> PollResult {
     let (next_due, rest) = replies.split_at(usize::from(!optional.is_empty()));
-    let [positions @ .., replication, length] = rest else {
+    let [positions @ .., info, length] = rest else {
         return PollResult::default();
     };
+    let earlier = Replication::from_info(info).map(|state| mem::replace(replication, state));
     PollResult {
         positions: positions
             .iter()
@@ -139,8 +147,7 @@ pub(crate) fn poll_result(replies: &[Reply], optional: &[Reply]) -> PollResult {
         is_draining: optional.last() == Some(&Reply::Integer(1)),
         received_bytes: next_due.iter().map(Reply::size).sum(),
         length: length.integer().map(|length| length as u64),
-        is_replica: replication
-            .as_str()
-            .is_some_and(|info| info.contains("role:slave")),
+        may_discard_writes: earlier
+            .is_some_and(|earlier| replication.may_discard_writes_since(&earlier)),
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod commands;
 pub(crate) mod delay;
+pub(crate) mod replication;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
@@ -22,6 +23,7 @@ use tracing::debug;
 
 use crate::BrokerAddress;
 use crate::broker::delay::Timer;
+use crate::broker::replication::Replication;
 use crate::client::connection::{Connection, Progress};
 use crate::client::credentials::{Authenticator, CredentialsProvider};
 use crate::client::resolver::Resolver;
@@ -49,6 +51,8 @@ pub(crate) struct Broker {
     pub(crate) run_id: RefCell<Option<String>>,
     /// Whether that Redis is a writable replica.
     pub(crate) writes_to_replica: Cell<bool>,
+    /// That Redis's replication state, which each poll compares with its own.
+    pub(crate) replication: RefCell<Replication>,
     /// Tells the writer to reconnect, because its Redis is a replica and there may be a primary.
     pub(crate) leave_replica: Notify,
     /// Whether we're already using the same Redis under a different address.
@@ -138,6 +142,7 @@ impl Broker {
             address: Cell::new(None),
             run_id: RefCell::default(),
             writes_to_replica: Cell::new(false),
+            replication: RefCell::default(),
             leave_replica: Notify::new(),
             has_left: Cell::new(false),
             is_duplicate: Cell::new(false),

@@ -71,6 +71,8 @@ pub(super) struct BrokerRecord {
     pub(super) state: ConnectionState,
     /// The Redis that the broker's most recent writer connected to. Only set with `atLeastOnce`.
     pub(super) redis: Option<RedisId>,
+    /// Whether that writer reached a writable replica.
+    pub(super) is_replica: bool,
     /// Whether all of this process's reply queues are being read on this broker.
     pub(super) reads_replies: bool,
     /// Whether this broker's in-flight calls were resent and we still can't read its replies.
@@ -110,6 +112,7 @@ impl BrokerRecord {
             endpoint,
             state: ConnectionState::Connecting(Membership::Up),
             redis: None,
+            is_replica: false,
             reads_replies: true,
             is_unreadable: false,
             membership_since: now,

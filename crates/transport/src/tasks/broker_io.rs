@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
+use crate::broker::replication::Replication;
 use crate::broker::{Broker, Purpose};
 use crate::client::connection::{
     Connection, HANDSHAKE_TIMEOUT, Target, args, command, describe, even_if_full, within,
@@ -133,7 +134,13 @@ impl Broker {
                 opened.map_err(|error| first_rejection.take().unwrap_or(error))?;
             let Some(rejection) = replica_rejection(context, &mut connection, &info).await? else {
                 self.writes_to_replica.set(is_replica(&info));
-                return Ok((connection, info.info_field("run_id").map(Into::into)));
+                let run_id = info.info_field("run_id").map(Into::into);
+                // If the same replica synced while we were away, the next poll has to notice.
+                if !is_replica(&info) || run_id != *self.run_id.borrow() {
+                    self.replication
+                        .replace(Replication::from_info(&info).unwrap_or_default());
+                }
+                return Ok((connection, run_id));
             };
             first_rejection.get_or_insert_with(|| not_the_primary(&rejection));
             if self.writer.borrow().is_none() {

@@ -200,6 +200,7 @@ impl Broker {
         let redis = self.redis_id();
         context.route(|router, now| {
             router.identify(self.id, &self.endpoint, redis, now);
+            router.record_role(self.id, self.writes_to_replica.get());
             router.transition(self.id, StateInput::Connected, now);
         });
         let mut spare = None;
@@ -317,10 +318,8 @@ impl Broker {
                         format!("Redis rejected a poll that \"atLeastOnce\" needs: {error}");
                     context.log_about(self, Level::Warn, LogCode::PollRejected, problem);
                 }
-                let mut result = poll_result(replies, optional);
-                // If it was already a replica when we connected, there has been no failover.
-                result.is_replica &= !self.writes_to_replica.get();
-                if result.is_replica {
+                let result = poll_result(replies, optional, &mut self.replication.borrow_mut());
+                if result.may_discard_writes {
                     // A writable replica would accept the resent messages, so look for the primary.
                     self.leave_replica.notify_waiters();
                 }

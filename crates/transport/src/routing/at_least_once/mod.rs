@@ -18,7 +18,7 @@
 //! | The writer closes during a write | Redelivers the batch, up to `max_losses` times in a row. Small unconfirmed jobs have no limit | `../failures.rs`: `on_unknown` |
 //! | A broker is hung, and another one works | Redelivers its overdue writes and its backlogs, except for calls that may have started. Confirmed jobs wait for `write_timeout` | `redelivery.rs`: `redeliver_if_hung` |
 //! | A broker is disconnected for `reconnect_within`, and another is connected | Redelivers its backlogs, except for calls that may have started | `redelivery.rs`: `tick_redelivery` |
-//! | A broker is dropped or becomes a replica | Redelivers its backlogs, with the same exception if it was dropped for not replying | `redelivery.rs`: `lose_backlogs` |
+//! | A broker is dropped, becomes a replica or syncs as one | Redelivers its backlogs, with the same exception if it was dropped for not replying | `redelivery.rs`: `lose_backlogs` |
 //! | A delayed message isn't due soon when its backlog is lost, or vanishes in a drain | Searches every broker, and only redelivers it if it may be lost | `unverified.rs`: `begin_search`, `on_not_found` |
 //! | A different Redis answers at an address, or replies are unreadable for `resend_after` | Resends that Redis's in-flight calls, unless a drain emptied it | `in_flight_calls.rs`: `identify`, `watch_outages` |
 //! | A broker is being drained | Resends its in-flight calls if any other broker is then lost | `in_flight_calls.rs`: `on_drain_state`, `resend` |

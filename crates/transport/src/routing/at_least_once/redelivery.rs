@@ -25,6 +25,13 @@ use crate::routing::{Action, BrokerId, ConnectionState, Message, Router, Time};
 const MAX_TIMEOUT_DOUBLINGS: u32 = 3;
 
 impl Router {
+    /// Records whether a broker's writer reached a writable replica.
+    pub(crate) fn record_role(&mut self, id: BrokerId, is_replica: bool) {
+        if let Some(index) = self.index(id) {
+            self.brokers[index].is_replica = is_replica;
+        }
+    }
+
     /// Adds a confirmed batch to its broker's backlog. `length` is what LPUSH returned.
     pub(in crate::routing) fn track(
         &mut self,
@@ -38,6 +45,7 @@ impl Router {
             return;
         }
         self.record_locations(index, &batch.messages, now);
+        let is_replica = self.brokers[index].is_replica;
         let first = &batch.messages[0];
         let backlogs = &mut self.brokers[index].backlogs;
         let mut name = BacklogName {
@@ -60,7 +68,10 @@ impl Router {
             backlog.add_delayed(Rc::clone(first));
         } else {
             backlog.add(&batch.messages, length);
-            backlog.release(length, sent_at, now, &self.config, &mut self.outbox);
+            // A replica's list also shrinks in a sync, which only a poll can tell from pops.
+            if !is_replica {
+                backlog.release(length, sent_at, now, &self.config, &mut self.outbox);
+            }
         }
     }
 
@@ -129,9 +140,7 @@ impl Router {
         now: Time,
     ) {
         result.is_draining |= self.brokers[index].state.has_left_fleet();
-        if result.is_replica {
-            self.lose_backlogs(index, Loss::Certain, "the broker has become a replica", now);
-        } else if let Some(backlog) = self.brokers[index].backlogs.get_mut(name) {
+        if let Some(backlog) = self.brokers[index].backlogs.get_mut(name) {
             let vanished = backlog.on_poll_result(&result, sent_at, now, &self.config);
             if let Some(length) = result.length {
                 backlog.release(length, sent_at, now, &self.config, &mut self.outbox);

@@ -1,0 +1,73 @@
+//! Tests when a sender resends what it has written to a writable replica.
+
+use super::*;
+
+const PRIMARY: &str = "run_id:a\r\nrole:master";
+const UNSYNCED: &str = "run_id:a\r\nrole:slave\r\nmaster_link_status:down\r\nmaster_replid:x";
+const SYNCED: &str = "run_id:a\r\nrole:slave\r\nmaster_link_status:up\r\nmaster_replid:x";
+const RESYNCED: &str = "run_id:a\r\nrole:slave\r\nmaster_link_status:up\r\nmaster_replid:y";
+
+/// Writes a job to a lone broker, which answers INFO with `info`.
+fn fleet_with_job(info: &'static str) -> Fleet {
+    let mut fleet = Fleet::undiscovered(1, OUTBOX);
+    fleet.brokers[0].answer("INFO", info);
+    fleet.report(address(0), Membership::Up);
+    fleet.transport.command(Command::DiscoveryFinished);
+    fleet.send(job(QUEUE, "a"));
+    fleet.settle();
+    fleet
+}
+
+#[test]
+fn backlog_is_resent_once_for_each_demotion_and_each_sync() {
+    for (states, resends) in [
+        (&[SYNCED, SYNCED][..], 0),
+        (&[UNSYNCED, UNSYNCED], 0),
+        (&[SYNCED, UNSYNCED, PRIMARY], 0),
+        (&[PRIMARY, UNSYNCED], 1),
+        (&[PRIMARY, SYNCED], 1),
+        (&[PRIMARY, UNSYNCED, SYNCED], 2),
+        (&[SYNCED, RESYNCED], 1),
+        (&[SYNCED, UNSYNCED, SYNCED], 1),
+        (&[SYNCED, PRIMARY, SYNCED], 1),
+    ] {
+        let mut fleet = fleet_with_job(states[0]);
+        for state in &states[1..] {
+            fleet.brokers[0].answer("INFO", state);
+            fleet.run(5000);
+        }
+        assert_eq!(fleet.stats().outbox.redelivered, resends, "{states:?}");
+    }
+}
+
+#[test]
+fn sync_is_noticed_across_a_reconnect() {
+    let mut fleet = fleet_with_job(SYNCED);
+    // By now, the backlog has stalled and is rarely polled.
+    fleet.run(5000);
+    fleet.brokers[0].answer("INFO", RESYNCED);
+    fleet.brokers[0].execute("DEL", QUEUE);
+    fleet.brokers[0].reject("LPUSH imq:Other", "READONLY");
+    fleet.send(job("imq:Other", "b"));
+    fleet.settle();
+    fleet.brokers[0].overrides.borrow_mut().pop();
+    fleet.run(5000);
+    assert_eq!(fleet.brokers[0].list(QUEUE), ["a"]);
+}
+
+#[test]
+fn later_writes_do_not_take_a_sync_for_delivery() {
+    // Try each phase of the poll interval.
+    for wait in (0..250).step_by(TICK as usize) {
+        let mut fleet = fleet_with_job(SYNCED);
+        fleet.run(wait);
+        fleet.brokers[0].answer("INFO", RESYNCED);
+        fleet.brokers[0].execute("DEL", QUEUE);
+        for _ in 0..50 {
+            fleet.send(job(QUEUE, "b"));
+            fleet.run(TICK);
+        }
+        fleet.run(5000);
+        assert!(fleet.brokers[0].list(QUEUE).contains(&"a".into()), "{wait}");
+    }
+}
