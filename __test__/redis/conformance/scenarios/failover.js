@@ -261,6 +261,26 @@ exports['failover: a backlog survives the full sync of a demoted primary that st
         { args: QUICK_SYNC },
     );
 
+exports['failover: a backlog survives if its broker syncs and is promoted while we are away'] =
+    scenario(
+        async (world, broker, other) => {
+            const proxy = await TcpProxy.start(broker);
+
+            world.defer(() => proxy.close());
+            const manager = useList(world, [`127.0.0.1:${proxy.port}`], { atLeastOnce: true });
+
+            await world.send(await world.createQueue('Sender').start());
+            await manager.flush();
+            proxy.partition();
+            await replicate(broker, other);
+            await broker.call('REPLICAOF', 'NO', 'ONE');
+            proxy.heal();
+            await world.queue({ brokers: [broker] });
+            await world.expect('the job runs', () => world.lost === 0);
+        },
+        { args: QUICK_SYNC },
+    );
+
 exports["failover: a dead worker's job is recovered while new connections only reach a replica"] =
     scenario(
         async (world, primary, replica) => {

@@ -1,6 +1,5 @@
 //! Translates router requests into Redis commands.
 
-use std::mem;
 use std::rc::Rc;
 
 use imqueue_common::{DRAINED_KEY, LEAVING_KEY};
@@ -125,18 +124,15 @@ pub(crate) fn drain_state(replies: &[Reply]) -> DrainState {
 }
 
 /// `optional` holds the replies to a poll's ZSCORE and EXISTS commands, and `replies` has the rest.
-/// Updates `replication` to the state that the poll saw.
 pub(crate) fn poll_result(
     replies: &[Reply],
     optional: &[Reply],
-    replication: &mut Replication,
-) -> PollResult {
+) -> (PollResult, Option<Replication>) {
     let (next_due, rest) = replies.split_at(usize::from(!optional.is_empty()));
     let [positions @ .., info, length] = rest else {
-        return PollResult::default();
+        return (PollResult::default(), None);
     };
-    let earlier = Replication::from_info(info).map(|state| mem::replace(replication, state));
-    PollResult {
+    let result = PollResult {
         positions: positions
             .iter()
             .flat_map(Reply::items)
@@ -147,7 +143,6 @@ pub(crate) fn poll_result(
         is_draining: optional.last() == Some(&Reply::Integer(1)),
         received_bytes: next_due.iter().map(Reply::size).sum(),
         length: length.integer().map(|length| length as u64),
-        may_discard_writes: earlier
-            .is_some_and(|earlier| replication.may_discard_writes_since(&earlier)),
-    }
+    };
+    (result, Replication::from_info(info))
 }

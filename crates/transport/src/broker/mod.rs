@@ -51,7 +51,7 @@ pub(crate) struct Broker {
     pub(crate) run_id: RefCell<Option<String>>,
     /// Whether that Redis is a writable replica.
     pub(crate) writes_to_replica: Cell<bool>,
-    /// That Redis's replication state, which each poll compares with its own.
+    /// That Redis's replication state at the last connect or poll.
     pub(crate) replication: RefCell<Replication>,
     /// Tells the writer to reconnect, because its Redis is a replica and there may be a primary.
     pub(crate) leave_replica: Notify,

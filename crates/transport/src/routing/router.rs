@@ -227,10 +227,6 @@ impl Router {
                 self.track(index, &batch, length, sent_at, now);
                 self.actions.push(Action::Confirmed(id, batch.messages));
             }
-            // Only one poll reports this, so it counts even if its own backlog is gone.
-            (_, Outcome::Polled(result)) if result.may_discard_writes => {
-                self.lose_backlogs(index, Loss::Certain, "the broker is a replica", now);
-            }
             (RequestKind::Poll(name), Outcome::Polled(result)) => {
                 self.on_poll_result(index, &name, result, sent_at, now);
             }

@@ -135,10 +135,11 @@ impl Broker {
             let Some(rejection) = replica_rejection(context, &mut connection, &info).await? else {
                 self.writes_to_replica.set(is_replica(&info));
                 let run_id = info.info_field("run_id").map(Into::into);
-                // If the same replica synced while we were away, the next poll has to notice.
-                if !is_replica(&info) || run_id != *self.run_id.borrow() {
-                    self.replication
-                        .replace(Replication::from_info(&info).unwrap_or_default());
+                let state = Replication::from_info(&info).unwrap_or_default();
+                if run_id == *self.run_id.borrow() {
+                    self.update_replication(context, state);
+                } else {
+                    self.replication.replace(state);
                 }
                 return Ok((connection, run_id));
             };
@@ -152,6 +153,17 @@ impl Broker {
                 .position(|address| *address == connection.peer);
             addresses.remove(tried.unwrap_or_default());
         }
+    }
+
+    /// Records the state of the writer's Redis. If it may discard our writes, tells the router and
+    /// returns true.
+    pub(crate) fn update_replication(&self, context: &Context, state: Replication) -> bool {
+        let may_discard = state.may_discard_writes_since(&self.replication.borrow());
+        self.replication.replace(state);
+        if may_discard {
+            context.route(|router, now| router.on_writes_discarded(self.id, now));
+        }
+        may_discard
     }
 
     /// Whether a new connection could leak our credentials, because the address has left DNS and

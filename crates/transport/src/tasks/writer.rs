@@ -318,8 +318,8 @@ impl Broker {
                         format!("Redis rejected a poll that \"atLeastOnce\" needs: {error}");
                     context.log_about(self, Level::Warn, LogCode::PollRejected, problem);
                 }
-                let result = poll_result(replies, optional, &mut self.replication.borrow_mut());
-                if result.may_discard_writes {
+                let (result, replication) = poll_result(replies, optional);
+                if replication.is_some_and(|state| self.update_replication(context, state)) {
                     // A writable replica would accept the resent messages, so look for the primary.
                     self.leave_replica.notify_waiters();
                 }

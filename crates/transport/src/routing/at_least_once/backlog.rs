@@ -77,8 +77,6 @@ pub(crate) struct PollResult {
     pub(crate) received_bytes: usize,
     /// The length of the list. It's queried after the other list commands, so it's freshest.
     pub(crate) length: Option<u64>,
-    /// Whether the broker has become a replica since the last poll, or has synced as one.
-    pub(crate) may_discard_writes: bool,
 }
 
 #[derive(Clone, Debug)]

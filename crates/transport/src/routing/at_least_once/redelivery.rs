@@ -32,6 +32,13 @@ impl Router {
         }
     }
 
+    /// Handles a broker whose Redis was demoted, or has synced with another one.
+    pub(crate) fn on_writes_discarded(&mut self, id: BrokerId, now: Time) {
+        if let Some(index) = self.index(id) {
+            self.lose_backlogs(index, Loss::Certain, "the broker is or was a replica", now);
+        }
+    }
+
     /// Adds a confirmed batch to its broker's backlog. `length` is what LPUSH returned.
     pub(in crate::routing) fn track(
         &mut self,

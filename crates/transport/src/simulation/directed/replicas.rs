@@ -1,8 +1,11 @@
-//! Tests when a sender resends what it has written to a writable replica.
+//! Tests when a sender resends what it has written to a Redis that is or was a replica.
 
 use super::*;
 
-const PRIMARY: &str = "run_id:a\r\nrole:master";
+const PRIMARY: &str = "run_id:a\r\nrole:master\r\nmaster_replid:x\r\nmaster_replid2:000";
+const WITH_REPLICA: &str = "run_id:a\r\nrole:master\r\nmaster_replid:y\r\nmaster_replid2:000";
+const PROMOTED_FROM_X: &str = "run_id:a\r\nrole:master\r\nmaster_replid:z\r\nmaster_replid2:x";
+const PROMOTED_FROM_Y: &str = "run_id:a\r\nrole:master\r\nmaster_replid:z\r\nmaster_replid2:y";
 const UNSYNCED: &str = "run_id:a\r\nrole:slave\r\nmaster_link_status:down\r\nmaster_replid:x";
 const SYNCED: &str = "run_id:a\r\nrole:slave\r\nmaster_link_status:up\r\nmaster_replid:x";
 const RESYNCED: &str = "run_id:a\r\nrole:slave\r\nmaster_link_status:up\r\nmaster_replid:y";
@@ -23,13 +26,16 @@ fn backlog_is_resent_once_for_each_demotion_and_each_sync() {
     for (states, resends) in [
         (&[SYNCED, SYNCED][..], 0),
         (&[UNSYNCED, UNSYNCED], 0),
-        (&[SYNCED, UNSYNCED, PRIMARY], 0),
+        (&[PRIMARY, WITH_REPLICA], 0),
+        (&[SYNCED, UNSYNCED, PROMOTED_FROM_X], 0),
+        (&[PRIMARY, PROMOTED_FROM_Y], 1),
+        (&[UNSYNCED, PROMOTED_FROM_Y], 1),
         (&[PRIMARY, UNSYNCED], 1),
         (&[PRIMARY, SYNCED], 1),
         (&[PRIMARY, UNSYNCED, SYNCED], 2),
         (&[SYNCED, RESYNCED], 1),
         (&[SYNCED, UNSYNCED, SYNCED], 1),
-        (&[SYNCED, PRIMARY, SYNCED], 1),
+        (&[SYNCED, PROMOTED_FROM_X, SYNCED], 1),
     ] {
         let mut fleet = fleet_with_job(states[0]);
         for state in &states[1..] {
