@@ -5,14 +5,30 @@ const { useOwnTmpdir } = require('./harness/own-tmpdir.js');
 
 useOwnTmpdir();
 
+/**
+ * Jest can only `require` an ES module with an experimental flag. Users may not set it, so only the
+ * CLI and our tests can depend on these.
+ */
+const ES_MODULES = [
+    'commander',
+    ...['fast-check', 'pure-rand'],
+    ...['string-width', 'ansi-regex', 'get-east-asian-width', 'strip-ansi'],
+];
+
 /** Each suite is a folder in `__test__`. See CONTRIBUTING.md. */
 function suite(name, options) {
     return {
         displayName: name,
         roots: [`<rootDir>/__test__/${name}`],
         testMatch: ['**/*.spec.js'],
-        // Skip Babel, so that c8 can merge coverage from Jest and from child processes.
-        transform: {},
+        // Our own files skip Babel, so that c8 can merge coverage from Jest and child processes.
+        transform: {
+            [`/node_modules/(${ES_MODULES.join('|')})/.+\\.js$`]: [
+                'babel-jest',
+                { plugins: ['@babel/plugin-transform-modules-commonjs'] },
+            ],
+        },
+        transformIgnorePatterns: [],
         ...options,
     };
 }

@@ -448,15 +448,13 @@ function findIgnoredVariables(/** @type {ManagerOptions} */ { atLeastOnce, concu
         .map(([name]) => name);
 }
 
-module.exports = {
-    DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS,
-    MANAGER_CHECKS,
-    VARIABLES,
-    findIgnoredVariables,
-    findMisplacedOptions,
-    readAnnouncerOptions,
-    readManagerOptions,
-    readOptions,
-    readSignatures,
-    rejectMisspelledVariables,
-};
+exports.DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS;
+exports.MANAGER_CHECKS = MANAGER_CHECKS;
+exports.VARIABLES = VARIABLES;
+exports.findIgnoredVariables = findIgnoredVariables;
+exports.findMisplacedOptions = findMisplacedOptions;
+exports.readAnnouncerOptions = readAnnouncerOptions;
+exports.readManagerOptions = readManagerOptions;
+exports.readOptions = readOptions;
+exports.readSignatures = readSignatures;
+exports.rejectMisspelledVariables = rejectMisspelledVariables;

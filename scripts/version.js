@@ -23,7 +23,7 @@ const IN_CARGO_LOCK = /(?<=^name = "imqueue-(?!udp-fuzz)[\w-]+"\r?\nversion = ")
 const PLACES = {
     'package.json': IN_MANIFEST,
     'package-lock.json': /(?<="name": "imqueue-udp-cluster",\s+"version": ")[^"]+/g,
-    'binding.js': /(?<=bindingPackageVersion !== '|version mismatch, expected )\d[\w.-]+/g,
+    'binding.js': /(?<=bindingPackageVersion\) !== '|version mismatch, expected )\d[\w.-]+/g,
     'Cargo.toml': /(?<=^version = ")[^"]+/gm,
     'Cargo.lock': IN_CARGO_LOCK,
     'fuzz/Cargo.lock': IN_CARGO_LOCK,

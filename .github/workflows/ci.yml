@@ -30,7 +30,7 @@ jobs:
         exclude:
           - part: ${{ inputs.release && 'none' || 'release' }}
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # Tests create network namespaces.
       options: --privileged
     steps:
@@ -38,7 +38,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24
+          node-version: 26
       # For other versions of Redis, and for Valkey.
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
       - run: git config --global --add safe.directory "$PWD"
@@ -59,7 +59,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24
+          node-version: 26
       - uses: azure/setup-helm@9bc31f4ebc9c6b171d7bfbaa5d006ae7abdb4310 # v5.0.1
       - uses: helm/kind-action@ef37e7f390d99f746eb8b610417061a60e82a6cc # v1.14.0
         with:
@@ -104,7 +104,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24
+          node-version: 26
       - name: Install Compose
         env:
           GH_TOKEN: ${{ github.token }}
@@ -115,29 +115,21 @@ jobs:
       - run: npx jest --verbose release/docker
 
   linux:
-    name: ${{ matrix.os }}, Node ${{ matrix.node }}
-    runs-on: ${{ matrix.os }}
+    name: Linux on Arm
+    runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        # The oldest and newest supported Node.js. The gate only runs the slow suites on 24.
-        include:
-          - { os: ubuntu-24.04, node: 20 }
-          - { os: ubuntu-24.04-arm, node: 26 }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
       - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
       - run: npm ci
       - run: npm test
       - if: ${{ !cancelled() }}
         run: npm run test:redis -- slow.spec
-      # How core's manager shares its UDP port depends on the Node.js version.
       - if: ${{ !cancelled() }}
         run: sudo env "PATH=$PATH" npx jest network/mixed
 
@@ -158,7 +150,7 @@ jobs:
     name: Alpine
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: node:24.19.0-alpine
+    container: node:26.15.1-alpine
     env:
       # A Node.js addon must not link libc statically.
       RUSTFLAGS: -C target-feature=-crt-static
@@ -182,7 +174,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24
+          node-version: 26
       - run: brew install redis
       - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
@@ -200,7 +192,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24
+          node-version: 26
       - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
       - run: npm ci

@@ -19,14 +19,14 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: npm run build
       - run: bash scripts/asan.sh
@@ -37,13 +37,13 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24
+          node-version: 26
       # Try 50,000 new seeds each week.
       - run: npm run test:simulation -- "$((50000 * GITHUB_RUN_NUMBER))-$((50000 * GITHUB_RUN_NUMBER + 49999))"
       - run: npm run test:simulation -- "$((10000 * GITHUB_RUN_NUMBER))-$((10000 * GITHUB_RUN_NUMBER + 9999))" --overlap
@@ -56,14 +56,14 @@ jobs:
       matrix:
         core: [oldest, newest]
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24
+          node-version: 26
       - run: apt-get update && apt-get install --yes iproute2 nftables
       - run: npm ci
       - run: npm run build && npm run build:broker

@@ -2,7 +2,7 @@
 
 const { runScript } = require('../support/run-node.js');
 
-/** The globals of Node.js 24 that jest-environment-jsdom 29 and 30 don't provide. */
+/** The globals of Node.js that jest-environment-jsdom 29 and 30 don't provide. */
 const MISSING_GLOBALS = [
     '(set|clear)Immediate|structuredClone|Text(En|De)coder|fetch|Request|Response|URLPattern',
     '.*Stream.*|.*QueuingStrategy|.*Channel|MessagePort|Performance.+|CryptoKey|SubtleCrypto',

@@ -11,7 +11,7 @@ const {
 } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
-const { transpileModule } = require('typescript');
+const { transpileModule } = require(require('../support/typescript.js').TYPESCRIPT_5);
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { corePath } = require('../../harness/imqueue.js');
@@ -205,7 +205,7 @@ describe('setDefaultManager()', () => {
     });
 
     describe('with a core that is an ES module', () => {
-        /** Like 3.x under Jest on Node.js 22. */
+        /** Like 3.x under Jest without its ESM support. */
         const CANNOT_REQUIRE = '--no-experimental-require-module';
         /** Like tsx, this gives `require` its own instance of each copy. */
         const TWO_INSTANCES = ['--require', './loader.cjs'];

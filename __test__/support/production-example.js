@@ -7,6 +7,7 @@ const { join } = require('node:path');
 const { coreVersion, directory: coreDirectory } = require('../../harness/imqueue.js');
 const { ROOT } = require('./repository.js');
 const { runNode } = require('./run-node.js');
+const { TSC } = require('./typescript.js');
 
 const EXAMPLE = join(ROOT, 'examples', 'production');
 const MODULES = join(coreDirectory, 'node_modules');
@@ -39,7 +40,7 @@ async function compileExample() {
         fs.writeFileSync(join(directory, 'rpc-1.d.ts'), RPC_1_TYPES);
     }
     const flags = ['--project', config, ...(isRpc1 ? RPC_1_FLAGS : [])];
-    const result = await runNode([require.resolve('typescript/bin/tsc'), ...flags], {
+    const result = await runNode([TSC, ...flags], {
         timeout: 80_000,
     });
 

@@ -4,7 +4,7 @@
 #
 # All stages use Debian 12, so they have the same glibc.
 
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 WORKDIR /build
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY src src
@@ -34,7 +34,7 @@ ENTRYPOINT ["drain-on-stop.sh"]
 CMD ["redis-server", "--appendonly", "yes", "--aof-use-rdb-preamble", "no", "--loadmodule", "/usr/local/lib/promoter.so"]
 
 # `doctor` and the dashboard.
-FROM node:24.19.0-bookworm-slim AS cli
+FROM node:26.15.1-bookworm-slim AS cli
 WORKDIR /app
 COPY package.json package-lock.json ./
 RUN npm ci --omit=dev --omit=peer --omit=optional --ignore-scripts && npm cache clean --force
@@ -49,7 +49,7 @@ USER 65534
 ENTRYPOINT ["node", "lib/cli/index.js"]
 
 # The example service and client. @imqueue/rpc is a dev dependency and needs a compiler.
-FROM node:24.19.0-bookworm AS example
+FROM node:26.15.1-bookworm AS example
 WORKDIR /app
 COPY --from=cli /app ./
 RUN npm ci

@@ -77,6 +77,7 @@ function withoutValues(message, args) {
             /^error: command-argument value '(.*)' is invalid for argument '[^']*'/s,
             (_, text) => `error: invalid value ${locate(text)}`,
         )
+        .replace(/(?<=^error: too many arguments.*? but got \d+): .*/s, '.\n')
         .replace(/(?<=^error: unknown (?:option|command) )'(.*)'/s, (_, text) => locate(text));
 }
 

@@ -1,6 +1,6 @@
 'use strict';
 
-const stringWidth = require('string-width');
+const { default: stringWidth } = require('string-width');
 
 const { list, printable, sentence, statusLine } = require('./format.js');
 

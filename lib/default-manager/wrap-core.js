@@ -123,7 +123,7 @@ function imqOf(/** @type {any} */ core) {
 
 /**
  * Requires a copy of core from an ES module. Returns it in an array, which is empty if that fails:
- * core 3.x can't be required while it's being imported, or by Jest before Node.js 24.
+ * core 3.x can't be required while it's being imported, or by Jest without its ESM support.
  *
  * @type {(file: string) => unknown[]}
  */

@@ -105,8 +105,7 @@ function isMusl() {
 
 /**
  * Lists the process's shared libraries using a diagnostic report. That's slow, so it's a last
- * resort. `excludeNetwork` skips the reverse lookups of connected peers. It works on Node.js 20.20,
- * but not on 20.17.
+ * resort. `excludeNetwork` skips the reverse lookups of connected peers.
  *
  * @returns {string[]}
  */
@@ -131,7 +130,7 @@ function explain(/** @type {unknown} */ error) {
         'Things to check:',
         '  - Did you install a tarball? It only contains the binaries that were built before' +
             ' `npm pack`, and Alpine needs its own. Build the missing one from source (needs' +
-            ' Rust 1.89 or newer) and pack again. See docs/install.md.',
+            ' Rust 1.100 or newer) and pack again. See docs/install.md.',
         '  - Did you install from a git URL? That only builds the binary with npm, and not with' +
             ' ignore-scripts. Clone the repository, run `npm install --include=dev && npm run' +
             ' build && npm pack`, and install that tarball instead.',

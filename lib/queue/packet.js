@@ -64,8 +64,7 @@ function compress(json, { compressAbove = 0, useGzip }) {
     if (useGzip) {
         return zlib.gzipSync(json).toString('latin1');
     }
-    // zstd needs Node.js 22.15 or newer. Older versions send plain JSON, which any reader accepts.
-    if (compressAbove > 0 && json.length > compressAbove && zlib.zstdCompressSync) {
+    if (compressAbove > 0 && json.length > compressAbove) {
         return `Z${zlib.zstdCompressSync(json).toString('base64')}`;
     }
     return json;

@@ -180,6 +180,7 @@ class LocalBroker {
         const client = new Redis(this.port, this.host, {
             enableReadyCheck: false,
             password: config.findLast((_, index) => config[index - 1] === '--requirepass'),
+            protocol: 2,
             retryStrategy: null,
         });
 
@@ -191,4 +192,4 @@ class LocalBroker {
     }
 }
 
-module.exports = { LocalBroker };
+exports.LocalBroker = LocalBroker;

@@ -240,7 +240,7 @@ function nativeOptions(options, onProblem) {
     }
     return {
         ...allowedVersions(options),
-        ca: pem(ca || trustedByNode()),
+        ca: pem(ca || require('node:tls').getCACertificates()),
         cert: cert ? pem(cert) : undefined,
         key: plainKey || undefined,
         rejectUnauthorized:
@@ -249,25 +249,6 @@ function nativeOptions(options, onProblem) {
                 : rejectUnauthorized !== false,
         servername: servername ? String(servername) : undefined,
     };
-}
-
-/** Returns the root certificates that Node.js trusts, which are the default for `ca`. */
-function trustedByNode() {
-    const tls = require('node:tls');
-    const { NODE_EXTRA_CA_CERTS } = process.env;
-
-    if (tls.getCACertificates) {
-        return tls.getCACertificates();
-    }
-    try {
-        return [
-            ...tls.rootCertificates,
-            NODE_EXTRA_CA_CERTS ? readFileSync(NODE_EXTRA_CA_CERTS) : '',
-        ];
-    } catch {
-        // NODE_EXTRA_CA_CERTS is unreadable, which Node.js has already warned about.
-        return tls.rootCertificates;
-    }
 }
 
 /** Joins a string, a buffer or an array of them into one PEM string. */

@@ -247,4 +247,6 @@ function oneLine(/** @type {string} */ text, maxLength = MAX_TEXT_LENGTH) {
     return text.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]+/gu, ' ').slice(0, maxLength);
 }
 
-module.exports = { ThrottledLogger, oneLine, withCode };
+exports.ThrottledLogger = ThrottledLogger;
+exports.oneLine = oneLine;
+exports.withCode = withCode;

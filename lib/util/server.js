@@ -64,4 +64,6 @@ function isLoopback(/** @type {string} */ host) {
     return /^(localhost\.?|(::ffff:)?127(\.\d+){1,3}|::1)$/i.test(host);
 }
 
-module.exports = { Server, endpointOf, isLoopback };
+exports.Server = Server;
+exports.endpointOf = endpointOf;
+exports.isLoopback = isLoopback;

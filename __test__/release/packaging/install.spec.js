@@ -11,6 +11,7 @@ const imqueue = require('../../../harness/imqueue.js');
 const { LoggedProcess } = require('../../support/logged-process.js');
 const { Project } = require('../../support/project.js');
 const { ROOT, readSource } = require('../../support/repository.js');
+const { TSC } = require('../../support/typescript.js');
 const { Registry } = require('./registry.js');
 
 const FRAMEWORK = ['@imqueue/core', '@imqueue/rpc'];
@@ -128,7 +129,7 @@ it('the project prints its answer and exits, without warnings', async () => {
 if (HAS_RPC_3) {
     it('the project has no type errors', async () => {
         const flags = '--noEmit --strict --skipLibCheck --module nodenext'.split(' ');
-        const tsc = [require.resolve('typescript/bin/tsc'), ...flags, '--types', 'node'];
+        const tsc = [TSC, ...flags, '--types', 'node'];
         const typeRoots = ['--typeRoots', join(ROOT, 'node_modules/@types')];
 
         const files = ['service.ts', 'client.ts'].map(file => join(project, file));

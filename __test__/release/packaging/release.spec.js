@@ -25,9 +25,6 @@ const CHECKOUT = [
 const [STABLE] = builtVersion.split('-');
 const PRERELEASE = builtVersion === STABLE ? `${STABLE}-rc.1` : builtVersion;
 
-/** npm 12 needs a newer Node.js than this package does. */
-const NODE = `node-${process.platform}-${process.arch}@22.24.0`;
-
 jest.setTimeout(900_000);
 
 describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
@@ -56,11 +53,11 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
         await user.run('npm', 'install', '@imqueue/rpc@1.17.0');
         await registry.start();
 
-        const programs = [await job.installTool(NODE, 'node'), await job.installTool(npm, 'npm')];
+        const program = await job.installTool(npm, 'npm');
 
         for (const project of [job, maintainer, user]) {
             registry.connect(project, project === maintainer && registry.token);
-            project.env.PATH = [...programs.map(dirname), project.env.PATH].join(delimiter);
+            project.env.PATH = [dirname(program), project.env.PATH].join(delimiter);
             Object.assign(project.env, { NPM_SCOPE: '@owner', REPOSITORY_URL });
         }
         Object.assign(job.env, {
@@ -81,8 +78,7 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
         expect(await user.run('sh', '-c', `ls node_modules/${name}-*`)).toContain(
             'THIRD-PARTY-NOTICES.txt',
         );
-        // farmhash was compiled for this process's Node.js version, so run the service with that.
-        const answer = await user.callService(process.execPath).catch(error => error.message);
+        const answer = await user.callService('node').catch(error => error.message);
 
         // For any other version, the mismatch error proves that this platform's package was loaded.
         expect(answer).toMatch(

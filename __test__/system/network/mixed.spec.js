@@ -13,7 +13,6 @@ const LISTENER = { aliveTimeoutCorrection: 1000 };
 const REFRESH_MS = 2500;
 
 describeHosts("sharing a port with core's manager", () => {
-    // Core sets SO_REUSEPORT on Node.js 22, but not on 20. The CI matrix has both.
     function start(lan, hosts, name, options = LISTENER) {
         const script = name === 'core' ? 'core-listen-process.js' : 'listen-process.js';
         return lan.listen(hosts, options, { script });

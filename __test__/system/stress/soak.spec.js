@@ -80,7 +80,7 @@ onLinux('needs /proc', describe)(`a constantly changing fleet (seed ${SEED})`, (
         await waitForReaders(stable, READERS);
         await Promise.all([workload.setRate(100), atLeastOnce.setRate(100)]);
         for (let seed = SEED; monotonicNow() < deadline; seed += 1) {
-            const fates = fc.sample(FATE, { numRuns: changing.length, seed, unbiased: true });
+            const fates = await fc.sample(FATE, { numRuns: changing.length, seed, unbiased: true });
             const stoppedPorts = await Promise.all(
                 changing.map((broker, index) => change(broker, fates[index])),
             );

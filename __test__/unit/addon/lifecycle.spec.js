@@ -146,7 +146,11 @@ describe('a process flooded with announcements', () => {
             // Make glibc overwrite freed memory, so that a use-after-free crashes.
             const env = { MALLOC_PERTURB_: '90' };
 
-            for (const ending of fc.sample(exitPoints, { numRuns, seed: 2026, unbiased: true })) {
+            for (const ending of await fc.sample(exitPoints, {
+                numRuns,
+                seed: 2026,
+                unbiased: true,
+            })) {
                 const port = await freePort();
                 const stopFlood = flood(port);
                 const result = await runNode(

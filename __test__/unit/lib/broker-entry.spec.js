@@ -92,10 +92,10 @@ describe('broker list parsing', () => {
         );
     });
 
-    it('never reveals part of a password in an error', () => {
+    it('never reveals part of a password in an error', async () => {
         const pieces = fc.array(fc.constantFrom('QQ', '://', ...',@/?#:%= 1[\n'), { minLength: 1 });
 
-        fc.assert(
+        await fc.assert(
             fc.property(pieces, fc.constantFrom('', '/3', ':0'), (parts, end) => {
                 const url = `rediss://app:${parts.join('')}@cache${end}`;
 

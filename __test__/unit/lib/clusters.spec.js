@@ -288,7 +288,7 @@ describe('a manager with custom clusters', () => {
         });
 
         await fc.assert(
-            fc.asyncProperty(fc.array(change), async changes => {
+            fc.property(fc.array(change), async changes => {
                 const { servers } = manager.init(createCluster());
                 const announced = new Set();
 

@@ -3,10 +3,10 @@
 const { readFileSync, readdirSync } = require('node:fs');
 const { createRequire } = require('node:module');
 const path = require('node:path');
-const ts = require('typescript');
 
 const { ROOT } = require('../../support/repository.js');
 const { runModule, runScript } = require('../../support/run-node.js');
+const ts = require(require('../../support/typescript.js').TYPESCRIPT_5);
 
 const NAMES = [
     'Announcer',

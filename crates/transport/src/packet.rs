@@ -189,7 +189,7 @@ fn gzip(json: &str) -> io::Result<Vec<u8>> {
     Ok(String::from_iter(characters).into_bytes())
 }
 
-/// Decompresses a zstd frame (RFC 8878), which Node.js can't do before version 22.15.
+/// Decompresses a zstd frame (RFC 8878).
 ///
 /// # Errors
 ///

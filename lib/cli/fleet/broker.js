@@ -282,4 +282,5 @@ function isStandbyOf({ reading: { info = {} } }, { isListed, reading }) {
     );
 }
 
-module.exports = { ObservedBroker, distinct };
+exports.ObservedBroker = ObservedBroker;
+exports.distinct = distinct;

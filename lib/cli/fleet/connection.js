@@ -127,6 +127,8 @@ class Connection {
             host: primaryAddress ?? host,
             lazyConnect: true,
             port,
+            // RESP3 would start with a HELLO, which has to carry the password.
+            protocol: 2,
             retryStrategy: null,
             tls: tls?.isOn || usesTls ? { servername, ...tls?.options } : undefined,
         });
@@ -262,4 +264,9 @@ function timeoutMeans(/** @type {string} */ cause) {
     };
 }
 
-module.exports = { BrokerError, Connection, LUA_CALL, NEEDS_HASH_TAG, fallback, timeoutMeans };
+exports.BrokerError = BrokerError;
+exports.Connection = Connection;
+exports.LUA_CALL = LUA_CALL;
+exports.NEEDS_HASH_TAG = NEEDS_HASH_TAG;
+exports.fallback = fallback;
+exports.timeoutMeans = timeoutMeans;

@@ -168,4 +168,6 @@ async function countLeases({ execute }, queue) {
     return count;
 }
 
-module.exports = { LeaseHolders, LeaseWatch, countLeases };
+exports.LeaseHolders = LeaseHolders;
+exports.LeaseWatch = LeaseWatch;
+exports.countLeases = countLeases;

@@ -39,12 +39,14 @@ const MAX_DEPARTED = 100;
 const DEFAULT_WAIT_SECONDS = 15;
 const DEFAULT_LOOKUP_SECONDS = 5;
 
+/** @typedef {{ tick: [], change: [import('./types.js').Change], log: [string] }} ObserverEvents */
+
 /**
  * Discovers brokers through heartbeats or a list, polls them, and feeds the results to the model.
  * It listens passively, so it never steals heartbeats from services on this host. It runs until the
  * process exits.
  *
- * @extends {EventEmitter<{ tick: [], change: [import('./types.js').Change], log: [string] }>}
+ * @extends {EventEmitter<ObserverEvents>}
  */
 class Observer extends EventEmitter {
     #settings;

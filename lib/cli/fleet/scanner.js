@@ -172,4 +172,5 @@ class Scanner {
     }
 }
 
-module.exports = { MAX_QUEUES, Scanner };
+exports.MAX_QUEUES = MAX_QUEUES;
+exports.Scanner = Scanner;

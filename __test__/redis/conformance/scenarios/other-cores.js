@@ -2,8 +2,6 @@
 
 // Behavior from core versions that we can't install, and discovery-only queues.
 
-const { zstdCompressSync } = require('node:zlib');
-
 const imqueue = require('../../../../harness/imqueue.js');
 const { sleep } = require('../../../../harness/wait.js');
 
@@ -214,11 +212,7 @@ exports['core 3.6+: every packet format is read, and invalid packets are reporte
         const [long, short] = await broker.call('LRANGE', 'imq:Idle', 0, 1);
 
         world.checkEqual('the short message is plain JSON', short[0], '{');
-        world.checkEqual(
-            'the long message is compressed if Node.js has zstd',
-            long[0],
-            zstdCompressSync ? 'Z' : '{',
-        );
+        world.checkEqual('the long message is compressed', long[0], 'Z');
     },
 };
 

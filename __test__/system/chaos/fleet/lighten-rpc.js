@@ -2,6 +2,8 @@
 
 const childProcess = require('node:child_process');
 
+const { TYPESCRIPT_5 } = require('../../../support/typescript.js');
+
 /** Skips the two slowest parts of a pod's startup with rpc 1.x. Call this before loading rpc. */
 function lightenRpc() {
     const { execSync } = childProcess;
@@ -13,7 +15,7 @@ function lightenRpc() {
             ? (machineId ??= execSync(command))
             : execSync(command, options);
     // rpc loads the TypeScript compiler, but only uses it to generate clients.
-    require.cache[require.resolve('typescript')] = { exports: {}, loaded: true };
+    require.cache[TYPESCRIPT_5] = { exports: {}, loaded: true };
 }
 
 exports.lightenRpc = lightenRpc;

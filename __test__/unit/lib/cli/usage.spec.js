@@ -44,6 +44,7 @@ it.each([
     ["doctor -----BEGIN\nPW'\nPW", /unknown option in argument 2/],
     ["queues --wait PW'\nPW", /--wait.*invalid.*whole number/],
     ['queues --brokers a:1 redis://:PW@b', /too many arguments/],
+    ['queues PW\nPW. PW', /too many arguments.* but got 2\.\n/],
     ['dead-letters --brokers a:1 redis://:PW@b', /a queue name/],
     ['announce redis://:PW@a', /argument 2.*HOST:PORT/],
     ['PW', /unknown command in argument 1/],

@@ -30,12 +30,10 @@ describe('encode', () => {
         expect(encode(ENVELOPE, { compressAbove: 1, useGzip: true })).toBe(gzip(TEXT));
     });
 
-    it('writes zstd above compressAbove, or plain JSON if Node.js has no zstd', () => {
-        const frame = zlib.zstdCompressSync?.(TEXT).toString('base64');
+    it('writes zstd above compressAbove', () => {
+        const frame = zlib.zstdCompressSync(TEXT).toString('base64');
 
-        expect(encode(ENVELOPE, { compressAbove: TEXT.length - 1 })).toBe(
-            frame ? `Z${frame}` : TEXT,
-        );
+        expect(encode(ENVELOPE, { compressAbove: TEXT.length - 1 })).toBe(`Z${frame}`);
     });
 
     it('rejects oversized JSON even if it would fit once compressed', () => {

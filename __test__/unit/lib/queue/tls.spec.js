@@ -28,7 +28,6 @@ beforeEach(() => {
         DEFAULT_MAX_VERSION: 'TLSv1.3',
         DEFAULT_MIN_VERSION: 'TLSv1.2',
         getCACertificates: () => ['root', 'system'],
-        rootCertificates: ['root'],
     });
 });
 afterEach(() => jest.restoreAllMocks());
@@ -93,15 +92,6 @@ describe('nativeOptions', () => {
         expect(nativeOptions({ ca, cert: Buffer.from('mine'), servername: 'redis' })).toMatchObject(
             { ca: 'a\nb\nc', cert: 'mine', servername: 'redis' },
         );
-    });
-
-    it('adds NODE_EXTRA_CA_CERTS on older Node.js, if the file is readable', () => {
-        delete nodeTls.getCACertificates;
-        process.env.NODE_EXTRA_CA_CERTS = fileWith('extra');
-        expect(nativeOptions({}).ca).toBe('root\nextra');
-
-        process.env.NODE_EXTRA_CA_CERTS = join(directory, 'missing');
-        expect(nativeOptions({}).ca).toBe('root');
     });
 
     it.each([

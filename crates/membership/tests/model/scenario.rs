@@ -38,7 +38,7 @@ pub(crate) fn run(bytes: &[u8]) {
     let mut subscriber = Subscriber::default();
     let mut now = Instant::now();
 
-    for step in steps.chunks_exact(2) {
+    for step in steps.as_chunks::<2>().0 {
         // Give every datagram a unique arrival time.
         now += Duration::from_nanos(1);
         let (action, argument) = (step[0] % 8, usize::from(step[1]));

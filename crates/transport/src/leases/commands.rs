@@ -143,10 +143,11 @@ impl Step {
                 StepResult::Keys(results.collect())
             }
             Task::ReadHeartbeats => {
-                let heartbeats = items.chunks_exact(2).filter_map(|pair| {
-                    let score = pair[1].as_str()?.parse::<f64>().ok()?;
+                let (pairs, _) = items.as_chunks();
+                let heartbeats = pairs.iter().filter_map(|[consumer, score]| {
+                    let score = score.as_str()?.parse::<f64>().ok()?;
                     Some((
-                        pair[0].as_str()?.to_owned(),
+                        consumer.as_str()?.to_owned(),
                         ConsumerHeartbeat(score as i64),
                     ))
                 });

@@ -36,7 +36,7 @@ impl Buffers {
     pub(super) fn datagrams(&self) -> impl Iterator<Item = (Arrival, &[u8])> {
         let received = self.meta[..self.filled]
             .iter()
-            .zip(self.bytes.chunks_exact(BUFFER));
+            .zip(self.bytes.as_chunks::<BUFFER>().0);
         received
             .map(|(meta, buffer)| (arrival(meta), meta, &buffer[..meta.len]))
             .flat_map(|(arrival, meta, bytes)| {
@@ -59,7 +59,7 @@ impl Receiver {
     /// [`WouldBlock`](io::ErrorKind::WouldBlock) if there are none.
     pub(super) fn receive(&self, socket: &UdpSocket, buffers: &mut Buffers) -> io::Result<()> {
         buffers.filled = 0;
-        let mut chunks = buffers.bytes.chunks_exact_mut(BUFFER);
+        let mut chunks = buffers.bytes.as_chunks_mut::<BUFFER>().0.iter_mut();
         let mut slices: [IoSliceMut<'_>; BATCH_SIZE] = array::from_fn(|_| {
             IoSliceMut::new(chunks.next().expect("there are as many chunks as slices"))
         });

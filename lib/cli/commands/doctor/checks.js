@@ -239,7 +239,7 @@ async function* checkSettings(/** @type {ObservedBroker} */ broker, /** @type {F
         connection = await Connection.open(endpoint, facts.settings.access);
         // A provider may block one check's command but allow the others.
         for (const check of [checkClock, checkDrainCommands, checkBufferLimit, checkKeepalive]) {
-            yield* await collect(check(connection)).catch(fault => [String(fault.message)]);
+            yield* await Array.fromAsync(check(connection)).catch(fault => [String(fault.message)]);
         }
     } catch (/** @type {any} */ fault) {
         yield String(fault.message);
@@ -350,7 +350,7 @@ async function* onEachBroker({ observer, snapshot }, check, needs = 'writes') {
         const isLeaving = broker.removed === 'leaving' || broker.reading.isDraining;
         const blockingFault = needs === 'reads' && pingMs && !broker.isBanned ? undefined : fault;
         const reason = blockingFault?.message ?? (isLeaving && 'is leaving the fleet');
-        const outcomes = reason ? [reason] : await collect(check(broker));
+        const outcomes = reason ? [reason] : await Array.fromAsync(check(broker));
 
         return outcomes.map(outcome =>
             typeof outcome === 'string'
@@ -361,21 +361,12 @@ async function* onEachBroker({ observer, snapshot }, check, needs = 'writes') {
     yield* results.length > 0 ? (await Promise.all(results)).flat() : ['no brokers found'];
 }
 
-/** Stands in for `Array.fromAsync`, which needs Node.js 22. */
-async function collect(/** @type {Outcomes} */ outcomes) {
-    const all = [];
-    for await (const outcome of outcomes) {
-        all.push(outcome);
-    }
-    return all;
-}
-
 /** Runs the checks in order. A result's `passed` is only set if nothing was found or skipped. */
 async function runChecks(/** @type {Facts} */ facts) {
     const results = [];
 
     for (const [check, passed, outcomes] of checks(facts)) {
-        const all = await collect(outcomes);
+        const all = await Array.fromAsync(outcomes);
         results.push({
             check,
             passed: all.length === 0 ? passed : undefined,

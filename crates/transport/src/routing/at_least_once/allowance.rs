@@ -67,7 +67,7 @@ impl Allowance {
         };
         let bytes = cost(packet);
         let add = |used: usize| used.checked_add(bytes).filter(|total| *total <= limit);
-        if self.bytes.fetch_update(Relaxed, Relaxed, add).is_err() {
+        if self.bytes.try_update(Relaxed, Relaxed, add).is_err() {
             return Room::Lacking;
         }
         self.jobs.fetch_add(1, Relaxed);

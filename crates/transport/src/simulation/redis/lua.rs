@@ -39,7 +39,7 @@ impl Scripts {
             shared.update(|has_written| has_written || is_write(&request[0]));
             to_lua(lua, reply)
         };
-        let sha1hex = |_: &Lua, text: mlua::String| {
+        let sha1hex = |_: &Lua, text: mlua::LuaString| {
             Ok(sha1_smol::Sha1::from(&*text.as_bytes())
                 .digest()
                 .to_string())
@@ -57,7 +57,7 @@ impl Scripts {
             encode(&to_reply(value), &mut bytes);
             lua.create_string(bytes)
         };
-        let unpack = |lua: &Lua, text: mlua::String| {
+        let unpack = |lua: &Lua, text: mlua::LuaString| {
             let reply = Parser::new(MAX_COMMAND_BYTES).take(&mut BytesMut::from(&*text.as_bytes()));
             to_lua(lua, reply.unwrap().unwrap())
         };
