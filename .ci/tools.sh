@@ -68,14 +68,12 @@ check_fuzzers() {
 }
 
 # cross_check TARGET...: type-checks the addon for other systems. Nothing is linked, so we can skip
-# ring's C code, which would need a cross compiler. conda-forge has no newer Rust for all of these
-# targets, so the addon can't use later features yet.
+# ring's C code, which would need a cross compiler.
 cross_check() {
-    local rust=1.94.0 targets=("$@")
     local ring=ring_core_$(cargo pkgid ring | sed 's/.*@//; s/\./_/g')_ target without_c=()
-    for target in "${targets[@]}"; do
+    for target in "$@"; do
         without_c+=(--config "target.$target.$ring.rustc-link-lib=[]")
     done
-    RUSTFLAGS='-D warnings' with_conda "rust=$rust$(printf " rust-std-%s=$rust" "${targets[@]}")" \
-        cargo check --locked --ignore-rust-version -p imqueue-udp-cluster --target-dir target/cross "${targets[@]/#/--target=}" "${without_c[@]}"
+    rustup target add "$@" &&
+        RUSTFLAGS='-D warnings' cargo check --locked -p imqueue-udp-cluster --target-dir target/cross "${@/#/--target=}" "${without_c[@]}"
 }
