@@ -66,7 +66,7 @@ const FAULTS = [
     [/^no write/, 'writesPaused', 'responds to reads but not writes'],
     [/ETIMEDOUT|^no answer/, 'timeout', 'is not responding'],
     [/\b(certificate|SSL|TLS|altnames)\b/i, 'tls', 'failed the TLS handshake: REASON'],
-    [/^this is not a Redis|^Protocol error/, 'noRedis', 'is not a Redis server'],
+    [/^this is not a Redis/, 'noRedis', 'is not a Redis server'],
     [/ECONNRESET|EPIPE|closed/, 'closed', 'closed the connection'],
 ];
 
@@ -133,7 +133,7 @@ class Connection {
             tls: tls?.isOn || usesTls ? { servername, ...tls?.options } : undefined,
         });
         this.client.on('error', error => (this.#error ??= error));
-        this.client.on('connect', () => guardParser(this.client.stream));
+        this.client.on('connect', () => guardParser(this.client));
     }
 
     static async open(/** @type {Endpoint} */ endpoint, /** @type {Access} */ access) {
@@ -221,23 +221,15 @@ class Connection {
 }
 
 /**
- * Closes the connection if ioredis's parser throws, which would otherwise crash the process. Anyone
- * can announce a server that isn't Redis, so we have to expect malformed replies.
+ * Closes the connection on a reply that ioredis can't parse or handle. It would rethrow some of
+ * these errors on the next tick, which crashes the process. Anyone can announce a server that isn't
+ * Redis, so we have to expect malformed replies.
+ *
+ * ioredis has no public hook for this, which is why package.json pins its minor version.
  */
-function guardParser(/** @type {import('node:net').Socket} */ socket) {
-    const emit = socket.emit.bind(socket);
-
-    socket.emit = (/** @type {string} */ event, /** @type {unknown[]} */ ...args) => {
-        try {
-            return emit(event, ...args);
-        } catch (/** @type {any} */ error) {
-            if (event !== 'data') {
-                throw error;
-            }
-            socket.destroy(new Error(`this is not a Redis server: ${error.message}`));
-            return true;
-        }
-    };
+function guardParser(/** @type {any} */ { dataHandler, stream }) {
+    dataHandler.returnFatalError = () => stream.destroy(new Error('this is not a Redis server'));
+    dataHandler.dispatch = (/** @type {() => void} */ handleReply) => handleReply();
 }
 
 /**

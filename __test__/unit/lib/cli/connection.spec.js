@@ -60,6 +60,16 @@ it.each([
 });
 
 it.each([
+    ['HTTP', 'HTTP/1.1 400 Bad Request\r\n'],
+    ['an impossible length', '*99999999999'],
+    ['endless nesting', '*1\r\n'.repeat(50_000)],
+    ['a reply that nothing asked for', '+OK\r\n$-1'],
+    ['a malformed push', '>2\r\n+subscribe\r\n+a\r\n>2\r\n+pmessage\r\n_'],
+])('reports a server that sends %s as not Redis', async (_, reply) => {
+    await expect(open([reply], ACCESS)).rejects.toMatchObject({ code: 'noRedis' });
+});
+
+it.each([
     [undefined, { host: 'redis' }, { isOn: false }],
     [{ servername: 'redis' }, { host: 'redis', usesTls: true }, undefined],
     [{ ca: 'ca' }, { host: '10.0.0.1' }, { isOn: true, options: { ca: 'ca' } }],
