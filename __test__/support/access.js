@@ -5,7 +5,8 @@ const { Redis } = require('ioredis');
 
 /** Sends one command on a new connection, authenticating with `{ username, password }`. */
 async function callAs({ port }, credentials, ...command) {
-    const options = { ...credentials, enableReadyCheck: false, retryStrategy: null };
+    // With RESP3, a NOAUTH error would be about the handshake, and the command would never be sent.
+    const options = { ...credentials, enableReadyCheck: false, protocol: 2, retryStrategy: null };
     const client = new Redis(port, '127.0.0.1', options).on('error', () => {});
 
     try {

@@ -152,13 +152,14 @@ class RedisProcess extends LoggedProcess {
 
     #connect() {
         // Commands must work while Redis is loading, and must never be resent to a restarted
-        // server.
+        // server. RESP3's handshake would fail before a test could send AUTH.
         const client = new Redis({
             autoResendUnfulfilledCommands: false,
             disconnectTimeout: 0,
             enableReadyCheck: false,
             maxRetriesPerRequest: null,
             path: join(this.dir, SOCKET),
+            protocol: 2,
         });
         this.#clients.push(client.on('error', () => {}));
         return client;
