@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use tracing::debug;
 
 use super::pacing::MAX_BATCH_BYTES;
-use super::watch::ReadWatch;
+use super::watch::{CopyKeys, ReadWatch};
 use super::{REJECTED_POP_DELAY, Reader};
 use crate::api::log_code::LogCode;
 use crate::client::connection::command;
@@ -39,14 +39,6 @@ const COPY_TTL: Duration = Duration::from_secs(300);
 /// Once messages are this large, each gets a key of its own. Lua hashes every byte of a new string,
 /// so packing them into one would double the cost of a read.
 const OWN_KEY_BYTES: usize = 2000;
-
-/// The keys that one read works with.
-pub(super) struct CopyKeys {
-    /// The key for its copy, followed by the keys of the copy's parts, if it has any.
-    new: Vec<String>,
-    /// What it deletes.
-    spent: Vec<String>,
-}
 
 impl Reader {
     /// Returns the script that pops up to `count` messages and replaces the last copy with theirs.

@@ -9,7 +9,6 @@ use redis::cmd;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::batch_copy::CopyKeys;
 use crate::api::log_code::LogCode;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
@@ -32,6 +31,14 @@ pub(super) struct ReadWatch {
     /// The copy of the batch that's in flight. Whoever takes it owns those messages: the reader
     /// when they arrive, or the task that restores them.
     pub(super) unanswered_copy: RefCell<Option<CopyKeys>>,
+}
+
+/// The keys that one read works with.
+pub(super) struct CopyKeys {
+    /// The key for its batch's copy, followed by the keys of the copy's parts, if it has any.
+    pub(super) new: Vec<String>,
+    /// What it deletes.
+    pub(super) spent: Vec<String>,
 }
 
 /// Resolves once the pending read is overdue by `time`. Incoming bytes extend the deadline.
