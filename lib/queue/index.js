@@ -11,6 +11,7 @@ const { MessageBuilder } = require('./message-builder.js');
 const { checkSize, isReplyQueue } = require('./packet.js');
 const {
     awaitedResults,
+    flushTimeoutMs,
     keyOf,
     publishSettleMs,
     readerSettings,
@@ -20,7 +21,7 @@ const { PendingCalls } = require('./pending-calls.js');
 const { Reader } = require('./reader.js');
 const { RunningMessages } = require('./running-messages.js');
 const { Subscriber } = require('./subscriber.js');
-const { now, sleep } = require('../util/time.js');
+const { now, sleep, withTimeout } = require('../util/time.js');
 const { TransportHandle } = require('../transport/handle.js');
 
 /** @import { CoreQueue, ReportError } from '../native/types.js' */
@@ -34,7 +35,7 @@ const SHUTDOWN_POLL_MS = 10;
 let lastId = 0;
 
 /**
- * Implements the nine public methods of a core queue on top of our transport. placeholder.js swaps
+ * Implements the public methods of a core queue on top of our transport. placeholder.js swaps
  * them in, and docs/compatibility.md lists the differences.
  *
  * A queue has up to two *receivers*: a `Reader` for messages and a `Subscriber` for events. See
@@ -234,6 +235,17 @@ class Queue {
             this.#openAndStart();
         }
         return this.#handle.use(transport => transport.send(this.#id, outgoing, onError));
+    }
+
+    /**
+     * Waits for every message that the manager's queues have sent to be confirmed or fail.
+     *
+     * @param {number} [timeout] - in ms
+     * @returns {Promise<boolean>} false if time runs out, or if messages are waiting because every
+     *     broker refuses writes
+     */
+    async flush(timeout) {
+        return (await withTimeout(flushTimeoutMs(timeout), this.#pool.flush())) === 0;
     }
 
     /**

@@ -69,7 +69,8 @@ function takeOver(cluster, pool, onQueue) {
     checkQueueOptions(imq, pool.logger);
     const queue = new Queue(imq, pool);
 
-    for (const method of METHODS) {
+    // Core only has `flush()` from 3.13 on, so `checkCore` doesn't require it.
+    for (const method of /** @type {const} */ ([...METHODS, 'flush'])) {
         imq[method] = queue[method].bind(queue);
     }
     Object.defineProperty(imq, 'available', { configurable: true, get: () => queue.available });

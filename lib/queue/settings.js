@@ -22,6 +22,12 @@ const DEFAULT_PUBLISH_SETTLE_MS = 7000;
 /** Core's default for IMQ_SHUTDOWN_TIMEOUT. */
 const DEFAULT_SHUTDOWN_TIMEOUT_MS = 1000;
 
+/** Core's default for IMQ_WRITE_FLUSH_TIMEOUT. */
+const DEFAULT_FLUSH_TIMEOUT_MS = 5000;
+
+/** Node.js fires a longer timer immediately. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
+
 /** The default `watcherCheckDelay`, as in the latest core. */
 const DEFAULT_SWEEP_INTERVAL_MS = 5000;
 
@@ -88,6 +94,13 @@ function shutdownTimeoutMs() {
     return toMs(process.env.IMQ_SHUTDOWN_TIMEOUT || undefined, DEFAULT_SHUTDOWN_TIMEOUT_MS);
 }
 
+/** Reads `flush()`'s argument, falling back to IMQ_WRITE_FLUSH_TIMEOUT. */
+function flushTimeoutMs(/** @type {unknown} */ timeout) {
+    const value = timeout ?? (process.env.IMQ_WRITE_FLUSH_TIMEOUT || undefined);
+
+    return Math.min(toMs(value, DEFAULT_FLUSH_TIMEOUT_MS), MAX_TIMER_MS);
+}
+
 /**
  * Converts `send()`'s `delay` argument to ms. Negative values are allowed, and mean no delay.
  *
@@ -116,6 +129,7 @@ function keyOf(imq, name) {
 
 module.exports = {
     awaitedResults,
+    flushTimeoutMs,
     keyOf,
     publishSettleMs,
     readDelay,

@@ -68,6 +68,36 @@ exports['discoveryOnly leaves message delivery to core'] = {
     },
 };
 
+for (const [mode, atLeastOnce] of Object.entries({ default: false, atLeastOnce: true })) {
+    exports[`a queue's flush() waits for the broker, and says when it gives up (${mode})`] = {
+        brokers: 1,
+        control: false,
+        manager: { atLeastOnce },
+        async run(world, broker) {
+            const queue = await world.queue();
+            // From 3.13 on, core's `flush()` calls this method of its inner queue.
+            const flushable = queue.flush ? queue : queue.imqs[0];
+
+            await world.send(queue);
+            await world.expectEqual('the queue works', () => world.lost, 0);
+            await broker.call('CLIENT', 'PAUSE', 60_000, 'WRITE');
+            await queue.send('Unread', {});
+            const patient = flushable.flush(Infinity);
+
+            world.checkEqual('a flush times out', await flushable.flush(100), false);
+            await broker.call('CLIENT', 'UNPAUSE');
+            world.checkEqual('a longer flush succeeds', await patient, true);
+            world.checkEqual('the job is stored', await broker.call('LLEN', 'imq:Unread'), 1);
+
+            // A refused job fails by default, which counts as an answer. With atLeastOnce, it waits.
+            await broker.call('CONFIG', 'SET', 'maxmemory', 1);
+            await queue.send('Unread', {});
+            world.checkEqual('a flush of a refused job', await flushable.flush(), !atLeastOnce);
+            await broker.call('CONFIG', 'SET', 'maxmemory', 0);
+        },
+    };
+}
+
 /** Returns the error from creating a queue, if there is one. */
 function errorFromCreating(world, options) {
     try {
