@@ -31,6 +31,9 @@ const { TransportHandle } = require('../transport/handle.js');
 /** How often a shutdown checks for running handlers, which can delay the exit by this much. */
 const SHUTDOWN_POLL_MS = 10;
 
+/** How often `flush()` checks on jobs that every broker has refused. */
+const FLUSH_POLL_MS = 100;
+
 /** The last ID assigned to a queue or receiver. 0 is reserved for the transport itself. */
 let lastId = 0;
 
@@ -241,11 +244,20 @@ class Queue {
      * Waits for every message that the manager's queues have sent to be confirmed or fail.
      *
      * @param {number} [timeout] - in ms
-     * @returns {Promise<boolean>} false if time runs out, or if messages are waiting because every
-     *     broker refuses writes
+     * @returns {Promise<boolean>} false if time runs out
      */
     async flush(timeout) {
-        return (await withTimeout(flushTimeoutMs(timeout), this.#pool.flush())) === 0;
+        const deadline = now() + flushTimeoutMs(timeout);
+        const timeLeft = () => Math.max(deadline - now(), 0);
+
+        // The pool answers early, with a count, if jobs are waiting for a broker to accept them.
+        do {
+            if ((await withTimeout(timeLeft(), this.#pool.flush())) === 0) {
+                return true;
+            }
+            await sleep(Math.min(FLUSH_POLL_MS, timeLeft()), { ref: true });
+        } while (timeLeft() > 0);
+        return false;
     }
 
     /**

@@ -92,8 +92,16 @@ for (const [mode, atLeastOnce] of Object.entries({ default: false, atLeastOnce: 
             // A refused job fails by default, which counts as an answer. With atLeastOnce, it waits.
             await broker.call('CONFIG', 'SET', 'maxmemory', 1);
             await queue.send('Unread', {});
-            world.checkEqual('a flush of a refused job', await flushable.flush(), !atLeastOnce);
+            const untilRoom = flushable.flush(Infinity);
+
+            world.checkEqual('a flush of a refused job', await flushable.flush(2000), !atLeastOnce);
             await broker.call('CONFIG', 'SET', 'maxmemory', 0);
+            world.checkEqual('a longer flush waits for room', await untilRoom, true);
+            world.checkEqual(
+                'a job that waited is stored',
+                await broker.call('LLEN', 'imq:Unread'),
+                atLeastOnce ? 2 : 1,
+            );
         },
     };
 }
