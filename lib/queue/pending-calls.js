@@ -2,10 +2,9 @@
 
 const { clearTimeout, setTimeout } = require('node:timers');
 
-/** @import { CallStats } from '../../index.js' */
+const { MAX_TIMER_MS } = require('../util/time.js');
 
-/** Node.js treats a longer timeout as 1 ms, and prints a warning. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
+/** @import { CallStats } from '../../index.js' */
 
 /**
  * Follows an rpc client's calls, to count them by outcome in `stats().calls`. It has no effect on

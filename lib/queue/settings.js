@@ -5,7 +5,7 @@
 const { types } = require('node:util');
 
 const validate = require('../util/validate.js');
-const { isPromise, toMs } = require('../util/time.js');
+const { MAX_TIMER_MS, isPromise, toMs } = require('../util/time.js');
 
 /** @import { QueueOptions } from '../native/types.js' */
 /** @typedef {(result: unknown) => result is Promise<unknown>} IsAwaited */
@@ -24,9 +24,6 @@ const DEFAULT_SHUTDOWN_TIMEOUT_MS = 1000;
 
 /** Core's default for IMQ_WRITE_FLUSH_TIMEOUT. */
 const DEFAULT_FLUSH_TIMEOUT_MS = 5000;
-
-/** Node.js fires a longer timer immediately. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** The default `watcherCheckDelay`, as in the latest core. */
 const DEFAULT_SWEEP_INTERVAL_MS = 5000;

@@ -6,6 +6,9 @@
 const { performance } = require('node:perf_hooks');
 const { clearImmediate, clearTimeout, setImmediate, setTimeout } = require('node:timers');
 
+/** Node.js fires a longer timer immediately. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
+
 /** A monotonic clock, in ms. Bound at load time, so fake timers installed later can't stop it. */
 const now = performance.now.bind(performance);
 
@@ -88,4 +91,4 @@ function toMs(/** @type {unknown} */ value, /** @type {number} */ defaultMs) {
     return ms >= 0 ? Math.min(ms, MAX_DURATION_MS) : defaultMs;
 }
 
-module.exports = { after, isPromise, now, sleep, withTimeout, toMs };
+module.exports = { MAX_TIMER_MS, after, isPromise, now, sleep, withTimeout, toMs };
