@@ -30,7 +30,10 @@ async function compareSpeed() {
         await echo.close();
         await fleet.stop();
     }
-    console.log();
+    console.log(
+        `Core ${coreVersion} read one message at a time here. From 3.11 on, its ` +
+            '`readBatchSize` option makes it much faster. See docs/benchmarks.md.\n',
+    );
 }
 
 /** Resolves to true if every call was answered. */

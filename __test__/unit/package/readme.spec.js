@@ -4,7 +4,7 @@
 
 const { spawnSync } = require('node:child_process');
 
-const { calls, failover } = require('../../../docs/gain.json');
+const { failover } = require('../../../docs/gain.json');
 const { ROOT, readSource } = require('../../support/repository.js');
 
 const readme = readSource('README.md');
@@ -31,19 +31,12 @@ it("the docs only install the package by name once it's on npm", () => {
 });
 
 describe('the README', () => {
-    it('quotes the same losses to a full broker as the chart', () => {
+    it('quotes the same losses to a full broker as the chart, and the same core', () => {
         const [core, ours] = failover.rows['runs out of memory'];
+        const [version] = /core [\d.]+$/.exec(failover.note);
 
         expect(ours).toBe(0);
-        expect(readme).toContain(`core loses ${core.toLocaleString('en')} of`);
-    });
-
-    it('quotes the same call throughput as the chart', () => {
-        const [, [core, ours]] = Object.entries(calls.rows).find(([label]) =>
-            label.startsWith('1 ms RTT, 256 in flight'),
-        );
-
-        expect(readme).toContain(`${(ours / core).toFixed(1)} times core's call throughput`);
+        expect(readme).toContain(`${version} loses ${core.toLocaleString('en')} of`);
     });
 
     it('quotes the same job throughput as docs/benchmarks.md', () => {
