@@ -1,15 +1,27 @@
 'use strict';
 
 const { JEST_WORKERS } = require('./__test__/support/ports.js');
+const { directory } = require('./harness/imqueue.js');
 const { useOwnTmpdir } = require('./harness/own-tmpdir.js');
 
 useOwnTmpdir();
+
+const HAS_OTHER_CORE = Boolean(process.env.IMQ_CORE_DIR);
+
+if (HAS_OTHER_CORE) {
+    const preload = JSON.stringify(require.resolve('./harness/redirect-preload.js'));
+
+    // Child processes inherit these, and many have another working directory.
+    process.env.IMQ_CORE_DIR = directory;
+    process.env.NODE_OPTIONS = `--require ${preload} ${process.env.NODE_OPTIONS ?? ''}`;
+}
 
 /**
  * Jest can only `require` an ES module with an experimental flag. Users may not set it, so only the
  * CLI and our tests can depend on these.
  */
 const ES_MODULES = [
+    ...(HAS_OTHER_CORE ? ['@imqueue'] : []),
     'commander',
     ...['fast-check', 'pure-rand'],
     ...['string-width', 'ansi-regex', 'get-east-asian-width', 'strip-ansi'],
@@ -25,7 +37,12 @@ function suite(name, options) {
         transform: {
             [`/node_modules/(${ES_MODULES.join('|')})/.+\\.js$`]: [
                 'babel-jest',
-                { plugins: ['@babel/plugin-transform-modules-commonjs'] },
+                {
+                    plugins: [
+                        '@babel/plugin-transform-modules-commonjs',
+                        require.resolve('./harness/babel-import-meta.js'),
+                    ],
+                },
             ],
         },
         transformIgnorePatterns: [],
@@ -33,11 +50,14 @@ function suite(name, options) {
     };
 }
 
-const withRedis = { globalSetup: '<rootDir>/lib/testing/ensure-redis.js' };
+const withRedis = {
+    globalSetup: '<rootDir>/lib/testing/ensure-redis.js',
+    resolver: '<rootDir>/harness/redirect-imqueue.js',
+};
 
 module.exports = {
     projects: [
-        suite('unit'),
+        suite('unit', { setupFiles: ['<rootDir>/__test__/support/own-core.js'] }),
         suite('redis', { ...withRedis, roots: ['<rootDir>/__test__/redis', '<rootDir>/examples'] }),
         suite('system', withRedis),
         suite('release', withRedis),

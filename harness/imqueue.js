@@ -1,7 +1,6 @@
 'use strict';
 
-// Loads @imqueue from `IMQ_CORE_DIR`, or from this checkout by default. Core 3.x is an ES module,
-// which Jest can't `require`, so tests only load this file in child processes.
+// Loads @imqueue from `IMQ_CORE_DIR`, or from this checkout by default.
 
 const { existsSync } = require('node:fs');
 const { createRequire } = require('node:module');
@@ -19,6 +18,7 @@ function locate(name, file = '') {
 
 module.exports = {
     directory,
+    locate,
     get core() {
         return require(locate('@imqueue/core'));
     },
@@ -36,5 +36,9 @@ module.exports = {
     },
     get coreVersion() {
         return require(locate('@imqueue/core', '/package.json')).version;
+    },
+    /** From 3.5.2 on, core rejects a destroyed queue's `send()` before we see it. */
+    get canSendAfterDestroy() {
+        return module.exports.coreVersion.localeCompare('3.5.2', 'en', { numeric: true }) < 0;
     },
 };

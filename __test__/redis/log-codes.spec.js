@@ -8,7 +8,6 @@ const pino = require('pino');
 const winston = require('winston');
 
 require('reflect-metadata');
-// Load core directly, since the harness's IMQ_CORE_DIR may point to one that Jest can't load.
 const core = require('@imqueue/core');
 
 const { RustUDPClusterManager } = require('../../index.js');

@@ -6,7 +6,6 @@ const { serveProbes } = require('imqueue-udp-cluster/probes');
 
 const { silentLogger } = require('../../harness/helpers.js');
 const { startFleet } = require('../../lib/testing/index.js');
-// Use the example, since the harness's IMQ_CORE_DIR may point to a core that Jest can't load.
 const { Calculator, CalculatorClient } = require('../../examples/calculator.js');
 const { waitFor } = require('../../harness/wait.js');
 

@@ -106,7 +106,7 @@ test.each(['--import', '--require'])(
 );
 
 test('works through NODE_OPTIONS, even for a queue created after the last one is destroyed', async () => {
-    env.NODE_OPTIONS = `--import ${REGISTER}`;
+    env.NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} --import ${REGISTER}`;
 
     expect(await runProgram('await echo(); await echo();', [])).toEqual(success('hello\nhello\n'));
 });

@@ -3,7 +3,6 @@
 // Rust passes counter names as strings, so only a real manager shows whether index.d.ts is right.
 
 require('reflect-metadata');
-// Load core directly, since the harness's IMQ_CORE_DIR may point to one that Jest can't load.
 const core = require('@imqueue/core');
 
 const { declaredStats } = require('../support/fixtures/declared-stats.js');

@@ -1,0 +1,22 @@
+'use strict';
+
+// Applies redirect-imqueue.js to `require` and `import` in the processes that tests start.
+
+const { registerHooks } = require('node:module');
+const { fileURLToPath, pathToFileURL } = require('node:url');
+
+const { redirect } = require('./redirect-imqueue.js');
+
+registerHooks({
+    resolve(specifier, context, nextResolve) {
+        const resolved = nextResolve(specifier, context);
+
+        if (!resolved.url.startsWith('file:')) {
+            return resolved;
+        }
+        const file = fileURLToPath(resolved.url);
+        const target = redirect(specifier, file);
+
+        return target === file ? resolved : { url: pathToFileURL(target).href };
+    },
+});
