@@ -36,8 +36,6 @@ const UNDER_CORE_ACL = new RegExp(
     ].join('|'),
 );
 
-const isBefore = version => coreVersion.localeCompare(version, 'en', { numeric: true }) < 0;
-
 async function run(name, kind) {
     // rpc numbers its clients using files in the temp directory, so each run needs its own.
     const TMPDIR = makeTmpdir('conformance');
@@ -96,9 +94,7 @@ async function compareWithControl(name) {
 
 /** Defines a test for each scenario whose name passes `isWanted`. */
 function describeScenarios(isWanted) {
-    const names = Object.keys(SCENARIOS)
-        .filter(isWanted)
-        .filter(name => isBefore(SCENARIOS[name].beforeCore ?? '999'));
+    const names = Object.keys(SCENARIOS).filter(isWanted);
     const rows = new Map();
 
     describe(`on core ${coreVersion}`, () => {

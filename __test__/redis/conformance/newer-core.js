@@ -1,7 +1,7 @@
 'use strict';
 
-// Stand-ins for core versions that we can't install. They subclass the installed core and only
-// override public methods. The GitHub workflow runs every scenario against the latest real core.
+// Stand-ins for newer cores, so that the checkout's core 2.x covers their behavior too. They subclass
+// the installed core and only override public methods. core-3.yml runs every scenario on real ones.
 
 const { readFileSync } = require('node:fs');
 

@@ -194,7 +194,6 @@ for (const [name, host] of Object.entries(HOSTS)) {
 
 exports['signals: a job that outlives destroy(), as in rpc 3, finishes despite a second SIGTERM'] =
     {
-        beforeCore: '3.5.2',
         brokers: 1,
         control: false,
         env: { IMQ_SHUTDOWN_TIMEOUT: '10000' },
@@ -210,13 +209,14 @@ exports['signals: a job that outlives destroy(), as in rpc 3, finishes despite a
                 await new Promise(setImmediate);
                 ${KILL}
                 await require('node:timers/promises').setTimeout(400);
-                await queue.send('Last', job);
+                ${imqueue.canSendAfterDestroy ? "await queue.send('Last', job);" : 'process.send(job);'}
             });
             await queue.start();`,
                 { name: 'Work' },
             );
+            const [code, signal] = await once(child.on('message', world.receive), 'close');
 
-            world.checkEqual('the process exits cleanly', (await once(child, 'exit'))[0], 0);
+            world.checkEqual('the process exits cleanly', code ?? signal, 0);
         },
     };
 
@@ -259,19 +259,25 @@ exports["signals: a queue warns if it's still reading after SIGTERM"] = scenario
     { brokers: 1 },
 );
 
-exports['signals: SIGTERM flushes messages sent after destroy()'] = {
-    beforeCore: '3.5.2',
-    control: false,
-    async run(world) {
-        const child = world.process(
-            `await queue.start(); await queue.send('Nobody', {}); await queue.destroy(); ${SEND_ALL} ${KILL}`,
-            { messages: times(10, () => world.message()) },
-        );
-
-        await once(child, 'exit');
-        await world.queue({ name: 'Last' });
-    },
+const SENDS_NEAR_DESTROY = {
+    'just before': "messages.forEach(one => queue.send('Last', one)); queue.destroy();",
+    ...(imqueue.canSendAfterDestroy && { after: `await queue.destroy(); ${SEND_ALL}` }),
 };
+
+for (const [when, sendAndDestroy] of Object.entries(SENDS_NEAR_DESTROY)) {
+    exports[`signals: SIGTERM flushes messages sent ${when} destroy()`] = {
+        control: false,
+        async run(world) {
+            const child = world.process(
+                `await queue.start(); await queue.send('Nobody', {}); ${sendAndDestroy} ${KILL}`,
+                { messages: times(10, () => world.message()) },
+            );
+
+            await once(child, 'exit');
+            await world.queue({ name: 'Last' });
+        },
+    };
+}
 
 exports[
     'signals: a second signal, sent later, cuts the shutdown short without counting as a failure'

@@ -1,6 +1,6 @@
 'use strict';
 
-// Behavior from core versions that we can't install, and discovery-only queues.
+// Behavior that depends on core's version, and discovery-only queues.
 
 const imqueue = require('../../../../harness/imqueue.js');
 const { sleep } = require('../../../../harness/wait.js');

@@ -3,6 +3,8 @@
 // Brokers that are announced and connected, but unhealthy.
 
 const { startSlowLink } = require('../../../support/slow-link.js');
+const { times } = require('../../../../harness/helpers.js');
+const imqueue = require('../../../../harness/imqueue.js');
 const { block } = require('../../../../harness/wait.js');
 
 const statsOf = (world, { address }) => world.manager.stats?.().brokers[address] ?? {};
@@ -282,15 +284,18 @@ exports['single messages from short-lived senders are spread over all brokers'] 
     },
 };
 
-exports['messages sent after destroy() avoid a full broker'] = {
-    beforeCore: '3.5.2',
+exports['messages sent around destroy() avoid a full broker'] = {
     async run(world, broker) {
         const queue = await world.queue();
 
         await fill(broker);
-        await world.destroy(queue);
-        world.traffic(() => world.send(queue));
-        await world.flow(10);
+        // The broker refuses its share of these while the queue is closing.
+        await Promise.all([...times(10, () => world.send(queue)), world.destroy(queue)]);
+        world.checkMatch('the broker refuses some', await broker.call('INFO', 'errorstats'), /OOM/);
+        if (imqueue.canSendAfterDestroy) {
+            world.traffic(() => world.send(queue));
+            await world.flow(10);
+        }
         await world.queue({ clusterManagers: [world.createManager()] });
     },
 };

@@ -118,15 +118,22 @@ for (const safeDelivery of [false, true]) {
     };
 }
 
-exports['a destroyed queue can still send, and closes its connections afterward'] = {
-    beforeCore: '3.5.2',
+exports["a destroyed queue only sends if core lets it, doesn't read, and leaves no connection"] = {
     async run(world, broker) {
         const queue = await world.queue();
 
         await world.destroy(queue);
-        await Promise.all(times(4, () => world.send(queue)));
+        if (imqueue.canSendAfterDestroy) {
+            await Promise.all(times(4, () => world.send(queue)));
+        } else {
+            // If this arrived anyway, it would count as a duplicate.
+            const outcome = await queue.send('Work', {}).catch(error => error);
+
+            world.checkMatch('send() rejects', String(outcome), /^TypeError: .*destroyed/);
+        }
         await world.push(broker, 10);
         await world.expectEqual('no connection is left', () => world.connections(broker), []);
+        world.checkEqual('nothing is read', world.lost, world.sent);
         await world.queue({ clusterManagers: [world.createManager()] });
     },
 };
@@ -257,15 +264,33 @@ exports['a subscription with two handlers survives a broker restart'] = {
     },
 };
 
-exports['a destroyed queue can keep sending for 2 s'] = {
-    beforeCore: '3.5.2',
+exports['a queue that keeps sending for 2 s after destroy() delivers all that it accepts'] = {
     settleTimeout: 7000,
     async run(world) {
         const queue = await world.queue();
+        const refused = [];
+
+        world.traffic(() => {
+            const message = world.message();
+
+            queue.send('Work', message, message.number % 2).catch(() => {
+                refused.push(message.number);
+                world.receive(message);
+            });
+        });
+        await world.flow(20);
+        const sentBefore = world.sent;
 
         await world.destroy(queue);
-        world.traffic(() => world.send(queue, world.sent % 2));
         await world.flow(200);
+        world.stopTraffic();
+        const sentAfter = times(world.sent - sentBefore, index => sentBefore + index + 1);
+
+        await world.expectEqual(
+            'a send is only refused by a core that forbids it after destroy()',
+            () => refused,
+            imqueue.canSendAfterDestroy ? [] : sentAfter,
+        );
         await world.queue({ clusterManagers: [world.createManager()] });
     },
 };
