@@ -1,4 +1,4 @@
-# Runs the Redis tests against core 3.4.2 and against the latest @imqueue/core, rpc and job.
+# Runs the Redis tests against core 3.13.0 and against the latest @imqueue/core, rpc and job.
 # It also runs weekly, because an upstream release can break this package without any change here.
 name: Core 3
 
@@ -27,7 +27,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { core: 3.4.2, rpc: 3.7.2, job: 3.1.1 }
+          - { core: 3.13.0, rpc: 3.14.3, job: 3.3.10 }
           - { core: latest, rpc: latest, job: latest }
     env:
       IMQ_CORE_DIR: /tmp/other-core
