@@ -1,5 +1,6 @@
 'use strict';
 
+const assert = require('node:assert');
 const os = require('node:os');
 
 const { START } = require('../../support/simulated-fleet/cli.js');
@@ -25,6 +26,9 @@ const evicts = (policy, count) => ({
     info: { evicted_keys: count, maxmemory: 1, maxmemory_policy: `${policy}-lru` },
 });
 const lacksLmove = version => ({ info: { redis_version: version }, replies: { LMOVE: UNKNOWN } });
+const CORE_2 = ['BRPOPLPUSH', 'RPOPLPUSH', 'LRANGE'];
+const CORE_3_7 = ['PING', 'CLIENT ID', 'CLIENT UNBLOCK'];
+const CORE_3_11 = ['GET', 'PTTL', 'PEXPIRE', 'MGET', 'BLMPOP'];
 const bufferLimit = limit => ({ config: { 'client-output-buffer-limit': limit } });
 const keepalive = seconds => ({ config: { 'tcp-keepalive': seconds } });
 
@@ -40,8 +44,9 @@ async function doctor(
     const fleet = await simulate(
         ...[broker, ...others].map(fields => ({ password: 'secret', ...fields })),
     );
+    const load = place => ({ version: cores?.[place] ?? assert.fail('Cannot find module') });
     const createRequire = from =>
-        Object.assign(() => ({ version: cores[from === '@imqueue/rpc' ? 'rpc' : 'top'] }), {
+        Object.assign(() => load(from === '@imqueue/rpc' ? 'rpc' : 'top'), {
             resolve: name => name,
         });
     const modules = {
@@ -104,6 +109,11 @@ it.concurrent.each([
     ],
     ['no append-only file in the default mode', { info: { aof_enabled: 0 } }],
     ['an ACL without commands that nobody needs', forbids('PING', 'PEXPIRE', 'LPOS')],
+    ['a Redis without BLMPOP', { cores: { top: '3.13.0' }, replies: { BLMPOP: UNKNOWN } }],
+    [
+        'no commands of newer cores',
+        { ...forbids(...CORE_2, ...CORE_3_7, ...CORE_3_11), cores: { top: '3.6.0' } },
+    ],
 ])('finds nothing wrong with %s', async (_, setup) => {
     expect(await doctor(setup)).toMatchObject({ exit: 0, findings: [], ok: true });
 });
@@ -246,7 +256,12 @@ describe('round trips', () => {
             { info: { redis_version: '5.0' }, replies: { BRPOP: 'ERR timeout is not an integer' } },
         ],
         ['warning optionalCommand: a:1 rejects EVAL', forbids('EVAL')],
-        ['error memoryFull', 'optionalCommand', { replies: { EVAL: 'NOPERM', EVALSHA: 'OOM' } }],
+        [
+            'error memoryFull',
+            'optionalCommand',
+            'stockCommand',
+            { replies: { EVAL: 'NOPERM', EVALSHA: 'OOM' } },
+        ],
         [
             'error memoryFull',
             'optionalCommand',
@@ -291,6 +306,26 @@ describe('round trips', () => {
             'stockCommand',
             { ...evicts('volatile', 1), replies: { PSUBSCRIBE: () => 2, SETNX: 'ERR' } },
         ],
+    ]);
+});
+
+describe('stock services', () => {
+    const ALL = forbids(...CORE_2, ...CORE_3_7, ...CORE_3_11);
+
+    reports([
+        ...[
+            ['core 2.0.26', CORE_2, { top: '2.0.26' }],
+            ['core 3.7.0', CORE_3_7, { top: '3.7.0' }],
+            ['core 3.10.2', CORE_3_7, { rpc: '3.10.2', top: '3.13.0' }],
+            ['core 3.11.0', [...CORE_3_7, ...CORE_3_11], { top: '3.11.0' }],
+            ['the latest core', [...CORE_3_7, ...CORE_3_11], null],
+        ].map(([core, names, cores]) => [
+            `warning stockCommand: a:1 rejects ${names.join(', ')}, which stock services need on ${core}`,
+            { ...ALL, cores },
+        ]),
+        ['warning stockCommand: a:1 rejects EVALSHA,', forbids('EVALSHA')],
+        ['optionalCommand', 'stockCommand: a:1 rejects EVAL,', { ...forbids('EVAL'), cores: null }],
+        ['warning stockCommand: a:1 rejects MGET,', { cores: null, replies: { MGET: UNKNOWN } }],
     ]);
 });
 

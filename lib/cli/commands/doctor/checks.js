@@ -1,8 +1,6 @@
 'use strict';
 
-const { createRequire } = require('node:module');
 const { networkInterfaces } = require('node:os');
-const { resolve } = require('node:path');
 
 const { endpointOf, isLoopback } = require('../../../util/server.js');
 const { now } = require('../../../util/time.js');
@@ -10,13 +8,13 @@ const { readEndpoint } = require('../../../util/validate.js');
 const { Connection } = require('../../fleet/connection.js');
 const { error, warning } = require('../../fleet/problems.js');
 const { list, plural } = require('../../format.js');
+const { isOlder } = require('./core.js');
 const { checkDeliveryModes } = require('./delivery-modes.js');
 const { checkHandshake } = require('./handshake.js');
 const { checkProgress } = require('./progress.js');
 const {
     delayedMessage,
     event,
-    isOlder,
     leasedMessage,
     message,
     optionalCommands,
@@ -35,6 +33,7 @@ const { checkDefaultUser, checkSignatures } = require('./security.js');
  * @property {import('../../options.js').Settings} settings
  * @property {import('../../fleet/observer.js').Observer} observer
  * @property {import('../../fleet/types.js').Snapshot} snapshot
+ * @property {string} [coreVersion] - unless core isn't installed here
  * @property {Map<string, string>} logs - the manager's log messages, keyed by code
  */
 
@@ -65,10 +64,10 @@ function checks(facts) {
     const read = `${plural(queues.length, 'queue')} with consumers, ${plural(waiting, 'message')} waiting`;
     const delivered = 'sent and received on each broker';
     const trip = (/** @type {import('./round-trip.js').Test} */ test) =>
-        onEachBroker(facts, broker => roundTrip(test, broker, facts.settings));
+        onEachBroker(facts, broker => roundTrip(test, broker, facts));
 
     return [
-        ['core', 'supports cluster managers', checkCore()],
+        ['core', 'supports cluster managers', checkCore(facts)],
         ['brokers', 'all responding', checkBrokers(facts)],
         [
             'discovery',
@@ -95,23 +94,12 @@ function checks(facts) {
     ];
 }
 
-/** Checks the version of core that rpc would load here, or the top-level one if there's no rpc. */
-function* checkCore() {
-    // This throws if a deploy has deleted the working directory.
-    const here = () => createRequire(resolve('index.js'));
-
-    for (const find of [() => createRequire(here().resolve('@imqueue/rpc')), here]) {
-        try {
-            const { version } = find()('@imqueue/core/package.json');
-            if (isOlder(version, OLDEST_CORE)) {
-                yield error('coreTooOld', `@imqueue/core ${version} is older than ${OLDEST_CORE}`);
-            }
-            return;
-        } catch {
-            // Not installed there, so try the next location.
-        }
+function* checkCore(/** @type {Facts} */ { coreVersion }) {
+    if (!coreVersion) {
+        yield '@imqueue/core is not installed in this directory';
+    } else if (isOlder(coreVersion, OLDEST_CORE)) {
+        yield error('coreTooOld', `@imqueue/core ${coreVersion} is older than ${OLDEST_CORE}`);
     }
-    yield '@imqueue/core is not installed in this directory';
 }
 
 async function* checkBrokers(/** @type {Facts} */ facts) {

@@ -8,6 +8,7 @@ const { list, printable, printableJson, sentence, statusLine } = require('../../
 const { reachTable } = require('../../tables.js');
 const { advise } = require('./advice.js');
 const { runChecks } = require('./checks.js');
+const { findCoreVersion } = require('./core.js');
 
 /** @typedef {import('../../options.js').Settings} Settings */
 /** @typedef {Awaited<ReturnType<typeof runChecks>>[number]} Result */
@@ -74,7 +75,13 @@ async function collectFacts(/** @type {Settings} */ settings) {
 
     settings.mustBeAnnounced?.forEach(entry => observer.add(entry));
     await observer.discover(settings);
-    return { logs, observer, settings, snapshot: await observer.settle() };
+    return {
+        coreVersion: findCoreVersion(),
+        logs,
+        observer,
+        settings,
+        snapshot: await observer.settle(),
+    };
 }
 
 /** @type {(result: Result, settings: Settings) => void} */

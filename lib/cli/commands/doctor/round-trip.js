@@ -11,10 +11,11 @@ const { setTimeout: sleep } = require('node:timers/promises');
 
 const { Connection, LUA_CALL, timeoutMeans } = require('../../fleet/connection.js');
 const { error, warning } = require('../../fleet/problems.js');
+const { isOlder, stockCommands } = require('./core.js');
 
 /** @typedef {import('../../fleet/connection.js').BrokerError} BrokerError */
 /** @typedef {import('./checks.js').Outcome} Outcome */
-/** @typedef {Parameters<Connection['execute']>} Command */
+/** @typedef {import('./core.js').Command} Command */
 /** @typedef {(probe: Probe) => AsyncGenerator<Outcome>} Test - throws a `BrokerError` */
 
 /**
@@ -24,6 +25,7 @@ const { error, warning } = require('../../fleet/problems.js');
  * @property {string} key - a queue key that's unique to this test
  * @property {import('../../options.js').Settings} settings
  * @property {Set<string>} [channels] - the kinds of connections in use, if CLIENT LIST is allowed
+ * @property {string} [coreVersion] - unless core isn't installed here
  * @property {string} [version] - the Redis version, if INFO is allowed
  */
 
@@ -156,9 +158,9 @@ async function* optionalCommands({ channels, execute, key, settings }) {
  *
  * @type {Test}
  */
-async function* stockService({ channels, execute, key, settings, subscriber }) {
+async function* stockService({ channels, coreVersion, execute, key, settings, subscriber }) {
     // The timer's key mustn't end in ":ttl", or a real watcher would go looking for our message.
-    const [lock, timer] = [`${key}:lock`, `${key}:timer`];
+    const timer = `${key}:timer`;
     const patterns = ['__keyevent@0__:expired', `${settings.prefix}:delayed:*`];
     const rejected = await findRejected(subscriber.execute, [['PSUBSCRIBE', ...patterns]]);
     const isNotified = await receivesEvent(subscriber, 'pmessage', timer, async () => {
@@ -177,17 +179,19 @@ async function* stockService({ channels, execute, key, settings, subscriber }) {
     }
     const [others] = await Promise.all([
         findRejected(execute, [
-            ['SETNX', lock, ''],
-            ['CLIENT SETNAME', `${key}:writer`],
+            ...stockCommands(coreVersion, key, BLOCK_SECONDS),
             ...clientList(channels),
-            ['SCRIPT LOAD', MOVE_DUE],
-            ['SCRIPT EXISTS', '0'.repeat(40)],
         ]),
-        expire(execute, lock),
+        expire(execute, `${key}:lock`),
     ]);
     rejected.push(...others);
     if (rejected.length > 0) {
-        yield warning('stockCommand', `rejects ${rejected.join(', ')}, which stock services need`);
+        const core = coreVersion ? `core ${coreVersion}` : 'the latest core';
+
+        yield warning(
+            'stockCommand',
+            `rejects ${rejected.join(', ')}, which stock services need on ${core}`,
+        );
     }
 }
 
@@ -205,8 +209,12 @@ async function findRejected(
     /** @type {Probe['execute']} */ execute,
     /** @type {Command[]} */ commands,
 ) {
-    const names = commands.map(command =>
-        execute(...command).then(() => [], ifRejected([command[0]])),
+    const names = commands.map(([name, ...args]) =>
+        execute(name, ...args).then(
+            () => [],
+            // Core falls back to BRPOP if Redis lacks BLMPOP, but not if an ACL forbids it.
+            fault => (name === 'BLMPOP' && fault.isUnknownCommand ? [] : ifRejected([name])(fault)),
+        ),
     );
     return (await Promise.all(names)).flat();
 }
@@ -227,8 +235,8 @@ function ifRejected(value) {
 }
 
 /**
- * Sets a TTL so that a test key is cleaned up even if `doctor` is killed. Services don't need
- * PEXPIRE, so it's fine if Redis rejects it.
+ * Sets a TTL so that a test key is cleaned up even if `doctor` is killed. Our transport doesn't
+ * need PEXPIRE, so it's fine if Redis rejects it.
  */
 function expire(/** @type {Probe['execute']} */ execute, /** @type {string} */ key) {
     return execute('PEXPIRE', key, TTL_MS).catch(ifRejected(0));
@@ -262,10 +270,6 @@ function notDelivered(/** @type {string} */ what) {
     return error('notDelivered', `accepted ${what} but did not deliver it`);
 }
 
-function isOlder(/** @type {string} */ version, /** @type {string} */ other) {
-    return version.localeCompare(other, 'en', { numeric: true }) < 0;
-}
-
 /**
  * Turns a fault into a finding's code and message. Missing commands get their own code, since
  * changing the ACL wouldn't help.
@@ -287,10 +291,10 @@ function explain(/** @type {BrokerError} */ fault, /** @type {string | undefined
  *
  * @param {Test} test
  * @param {import('../../fleet/broker.js').ObservedBroker} broker
- * @param {import('../../options.js').Settings} settings
+ * @param {import('./checks.js').Facts} facts
  * @returns {AsyncGenerator<Outcome>}
  */
-async function* roundTrip(test, { endpoint, evicts, reading }, settings) {
+async function* roundTrip(test, { endpoint, evicts, reading }, { coreVersion, settings }) {
     const key = `${settings.prefix}:doctor:${randomUUID()}`;
     const version = reading.info?.redis_version;
     /** @type {Connection | undefined} */
@@ -304,6 +308,7 @@ async function* roundTrip(test, { endpoint, evicts, reading }, settings) {
         await writer.execute('CLIENT SETNAME', `${key}:writer`).catch(ifRejected(''));
         const probe = {
             channels: reading.channels,
+            coreVersion,
             execute: writer.execute,
             key,
             settings,
@@ -334,7 +339,6 @@ async function* roundTrip(test, { endpoint, evicts, reading }, settings) {
 module.exports = {
     delayedMessage,
     event,
-    isOlder,
     leasedMessage,
     message,
     optionalCommands,
