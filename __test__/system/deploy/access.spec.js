@@ -4,49 +4,29 @@
 // chart.spec.js does the same for the Helm chart.
 
 const { execFileSync } = require('node:child_process');
-const { existsSync, mkdtempSync, writeFileSync } = require('node:fs');
-const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { parse } = require('yaml');
 
 const { times } = require('../../../harness/helpers.js');
 const { waitFor } = require('../../../harness/wait.js');
 const { findServer } = require('../../../lib/testing/find-server.js');
-const { SERVERS } = require('../../../scripts/other-servers.js');
 const { ROOT, readSource } = require('../../support/repository.js');
 const { exit, fill, ids, message, numbers, testFleet } = require('../broker/drain/fleet.js');
 const { callAs, expectLocked } = require('../../support/access.js');
 const { runCli } = require('../../support/cli.js');
 const { LoggedProcess } = require('../../support/logged-process.js');
 const { freePort } = require('../../support/ports.js');
-const { skipIf } = require('../../support/skip-if.js');
-
-function file(name, content) {
-    const path = join(mkdtempSync(join(tmpdir(), 'imqueue-access-')), name);
-
-    writeFileSync(path, content, { mode: 0o700 });
-    return path;
-}
-
-const DOCS = readSource('docs/acl.md');
-const DOCS_USERS = DOCS.match(/^user .*/gm).join('\n');
-const [, DROPPED, PATTERN, REPLACEMENT] =
-    /On Redis 6\.2, drop `(.+?)` and replace `(.+?)` with `(.+?)`/.exec(DOCS) ?? [];
-const OLD_DOCS_USERS = DOCS_USERS.replace(` ${DROPPED}`, '').replaceAll(PATTERN, REPLACEMENT);
-const FILE_USERS = readSource('deploy/users.acl');
-
-/** The docs recommend adding an admin user, and the tests need one to inspect Redis. */
-const ADMIN = 'user admin on >secret ~* &* +@all';
-const SERVICE = { username: 'imqueue', password: 'PASSWORD' };
-const ANNOUNCER = { IMQ_ANNOUNCER_USER: 'announcer', IMQ_ANNOUNCER_PASSWORD: 'ANNOUNCER_PASSWORD' };
-
-const inConfig = users => ['--include', file('redis.conf', `${users}\n${ADMIN}\n`)];
-const inAclFile = users => ['--aclfile', file('users.acl', `${users}\n${ADMIN}\n`)];
-
-function start(fleet, options) {
-    Object.assign(fleet.env, ANNOUNCER);
-    return fleet.broker({ setup: ['AUTH', 'admin', 'secret'], ...options });
-}
+const {
+    DOCS_USERS,
+    FILE_USERS,
+    SERVICE,
+    SETUPS,
+    describeWithServers,
+    file,
+    inAclFile,
+    inConfig,
+    start,
+} = require('./users.js');
 
 describe('an anonymous FLUSHALL', () => {
     const requirepass = ['--requirepass', 'secret'];
@@ -72,8 +52,7 @@ describe('an anonymous FLUSHALL', () => {
     });
 });
 
-/** Declares the tests for one ACL configuration. `server` defaults to the installed Redis. */
-function testUsers(name, config, server) {
+function testUsers({ config, name, server }) {
     testFleet(`${name} allow services and doctor, but reject dangerous commands`, async fleet => {
         const broker = await start(fleet, { config, server });
         const settings = JSON.stringify({ brokers: [broker.address], queue: SERVICE });
@@ -105,6 +84,7 @@ function testUsers(name, config, server) {
         await expect(
             asService(...'GEORADIUS imq:A 0 0 1 km STORE imq:B STORE billing:Payments'.split(' ')),
         ).rejects.toThrow('NOPERM');
+        await expect(asService('CLIENT', 'KILL', 'ID', 1)).rejects.toThrow('NOPERM');
         await expect(asService('FLUSHALL')).rejects.toThrow('NOPERM');
         await expect(callAs(broker, announcer, 'FLUSHALL')).rejects.toThrow('NOPERM');
         await expectLocked(broker);
@@ -165,16 +145,8 @@ function testUsers(name, config, server) {
 }
 
 // Jest only runs tests concurrently if they're in the same block.
-skipIf(
-    !SERVERS.every(({ program }) => existsSync(program)) && 'run scripts/other-servers.js',
-    describe,
-)('the ACL users', () => {
-    testUsers('in users.acl', inAclFile(FILE_USERS));
-    for (const { program, spec } of [{ spec: 'the installed Redis' }, ...SERVERS]) {
-        const users = spec.includes('6.2') ? OLD_DOCS_USERS : DOCS_USERS;
-
-        testUsers(`in docs/acl.md, on ${spec},`, inConfig(users), program);
-    }
+describeWithServers('the ACL users', () => {
+    SETUPS.forEach(testUsers);
 
     for (const [name, users] of Object.entries({
         'docs/acl.md': DOCS_USERS,

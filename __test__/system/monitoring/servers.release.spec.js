@@ -19,6 +19,7 @@ const { waitFor } = require('../../../harness/wait.js');
 const { runCli, scenarios } = require('../../support/cli.js');
 const { startFakeTcpServer } = require('../../support/fake-tcp-server.js');
 const { LoggedProcess } = require('../../support/logged-process.js');
+const { CORE_ACL } = require('../../redis/conformance/scenarios/helpers.js');
 const { readSource } = require('../../support/repository.js');
 const { skipIf } = require('../../support/skip-if.js');
 
@@ -33,10 +34,8 @@ const RECOMMENDED = '--notify-keyspace-events Ex --tcp-keepalive 15 --appendonly
 const CREDENTIALS = { username: 'app', password: 'secret' };
 const ENV = { REDIS_USERNAME: CREDENTIALS.username, REDIS_PASSWORD: CREDENTIALS.password };
 
-/** The permissions that docs/acl.md recommends. Everything up to `+quit` is core's own ACL. */
-const [, DOCUMENTED_ACL, CORE_ACL] = /^user imqueue on >PASSWORD ((.* \+quit).*)/m.exec(
-    readSource('docs/acl.md'),
-);
+const [, DOCUMENTED_ACL] = /^user imqueue on >PASSWORD (.*)/m.exec(readSource('docs/acl.md'));
+const PUBLISHED_ACL = `~imq:* &* ${CORE_ACL.join(' ')}`;
 
 const without = rules => ({ acl: `~* &* +@all ${rules}` });
 const removed = (...commands) => ({
@@ -159,7 +158,7 @@ describe('on a server that allows everything the transport needs, doctor', () =>
 
     for (const [title, setup, warnings, unchecked] of [
         ['the documented ACL', { acl: DOCUMENTED_ACL }, [], /forbids TIME/],
-        ["core's ACL", { acl: CORE_ACL }, ['optionalCommand'], /forbids TIME/],
+        ["core's ACL", { acl: PUBLISHED_ACL }, BOTH, /forbids TIME/],
         ['no CLIENT or CONFIG', removed('CLIENT', 'CONFIG'), BOTH, /CONFIG GET.*CLIENT LIST/],
         ['no dangerous commands', without('-@dangerous'), BOTH, /INFO/],
         ['no SCRIPT', removed('SCRIPT', 'EVALSHA'), ['stockCommand']],
@@ -189,7 +188,7 @@ describe('on a server that allows everything the transport needs, doctor', () =>
     }
 
     scenario("warns if atLeastOnce couldn't move messages to another broker", async world => {
-        const redis = await startRedis(world, { acl: CORE_ACL });
+        const redis = await startRedis(world, { acl: PUBLISHED_ACL });
 
         expect(await doctor(redis, '--at-least-once')).toMatchObject({
             exit: 0,
