@@ -121,7 +121,7 @@ it('doctor finds every stranded reply and orphaned lease when a broker has no co
     await repeat(
         a,
         DEAD_HOLDERS,
-        `"lpush", "imq:Service1:worker:" .. ${consumer} .. "-5a7d2e8f4b60:1", ""`,
+        `"lpush", "imq:Service1:worker:" .. ${consumer} .. "-5a7d2e8f4b60:1000000000000", ""`,
     );
     await repeat(a, DEAD_HOLDERS, `"zadd", "imq:Service1:lease-index:" .. ${consumer}, 1, ""`);
     const { findings, skipped } = await doctor(a, unread);

@@ -24,12 +24,10 @@ const MAX_NAME_LENGTH = 2000;
 
 const UUID = '[0-9a-f-]{36}';
 const STAGED = new RegExp(`^${DRAIN_LOCK}:\\d+:(.+)$`, 's');
-const LEASE = new RegExp(`^(.+):worker:${UUID}:(?:pid:\\d+:host:.*:)?\\d+$`, 's');
+/** `QUEUE:worker:ID:OWNER:EXPIRY`. The ID's form depends on core's version and options. */
+const LEASE = /^(.+):worker:([^:]+):(?:(pid:\d+:host:.*):)?(\d{13,})$/s;
 /** Our transport's lease IDs are version 8 UUIDs that start with the consumer's ID. */
-const LEASE_PARTS = new RegExp(
-    `:worker:(?:(.{14}8.{8})-[0-9a-f]{12}|${UUID}):(?:(pid:\\d+:host:.*):)?(\\d+)$`,
-    's',
-);
+const CONSUMER = /^(.{14}8.{8})-[0-9a-f]{12}$/;
 const PROBE = new RegExp(`:doctor:${UUID}`);
 const ID = new RegExp(`^${UUID}$`, 'i');
 const CONNECTION =
@@ -74,8 +72,8 @@ function parseKey(key, type) {
  *     older versions of core omit it. `expiry` is in Unix milliseconds
  */
 function parseLease(key) {
-    const [, consumer, owner, expiry] = LEASE_PARTS.exec(key) ?? [];
-    return { consumer, expiry: Number(expiry), owner };
+    const [id, owner, expiry] = LEASE.exec(key)?.slice(2) ?? [];
+    return { consumer: CONSUMER.exec(id)?.[1], expiry: Number(expiry), owner };
 }
 
 /**

@@ -16,6 +16,7 @@ const {
 } = require('../../../support/fixtures/keys.json');
 
 const ID = '0a1b2c3d-0000-4000-8000-00000000000f';
+const EXPIRY = 1_790_000_000_000;
 
 describe('Redis names', () => {
     it.each(keys)('parses the key $key', ({ key, type, role, queue, reply = false }) => {
@@ -28,8 +29,9 @@ describe('Redis names', () => {
     });
 
     it.each(keys.filter(({ role }) => role === 'lease'))(
-        'reads the owner and expiry from the lease $key',
-        ({ expiry, key, owner }) => expect(parseLease(key)).toEqual({ expiry, owner }),
+        'reads the consumer, owner and expiry from the lease $key',
+        ({ consumer, expiry, key, owner }) =>
+            expect(parseLease(key)).toEqual({ consumer, expiry, owner }),
     );
 
     it("tells packets apart from other applications' data", () => {
@@ -57,14 +59,14 @@ describe('unusual names', () => {
     it.each([
         ['imq:a:delayed:b:delayed', 'zset', 'delayed', 'imq:a:delayed:b'],
         ['imqueue-broker:drain:12:imq:a\nb', 'list', 'staged', 'imq:a\nb'],
-        [`imq:a\nb:worker:${ID}:12`, 'list', 'lease', 'imq:a\nb'],
+        [`imq:a\nb:worker:${ID}:${EXPIRY}`, 'list', 'lease', 'imq:a\nb'],
     ])('give the %j %s the role %s', (key, type, role, queue) => {
         expect(parseKey(key, type)).toEqual({ queue, role });
     });
 
     it.each([
         'imq:imqueue-broker:drain:1:a',
-        `imq:a:worker:${ID}:12b`,
+        `imq:a:worker:${ID}:${EXPIRY}b`,
         'imq:a:dead-letters:b',
         'imq:doctor:visits',
     ])('leave %s an ordinary queue', queue => {
@@ -72,7 +74,9 @@ describe('unusual names', () => {
     });
 
     it("take a lease's expiry from the end of its key", () => {
-        expect(parseLease(`imq:worker:${ID}:1:worker:${ID}:23`).expiry).toBe(23);
+        expect(parseLease(`imq:worker:${ID}:${EXPIRY - 1}:worker:${ID}:${EXPIRY}`).expiry).toBe(
+            EXPIRY,
+        );
     });
 
     it('count as possible reply queues only if they have a client suffix', () => {

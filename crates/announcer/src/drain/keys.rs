@@ -120,7 +120,7 @@ mod tests {
                 "other" if example["bookkeeping"] == true => Some(Layout::Bookkeeping),
                 "staged" => Some(Layout::Staged(&original)),
                 "lease" => Some(Layout::Lease(Lease {
-                    id: "0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60",
+                    id: text("id"),
                     queue,
                     owner: example["owner"].as_str(),
                     expiry: example["expiry"].as_u64().unwrap(),
@@ -131,6 +131,10 @@ mod tests {
             assert_eq!(is_reply_queue(text("key")), example["reply"] == true);
             if let Some(Layout::Lease(lease)) = expected {
                 assert_eq!(lease.to_string(), text("key"));
+                assert_eq!(
+                    lease.consumer_and_number().map(|(consumer, _)| consumer),
+                    example["consumer"].as_str()
+                );
             }
         }
     }

@@ -56,6 +56,9 @@ function steps.sample(key, kind)
   return { packet(0), packet(-1) }
 end
 
+-- Matches `QUEUE:worker:ID:OWNER:EXPIRY`, and captures the part that a queue's leases share.
+local LEASE = '^(.*:worker:)[^:]+:.*' .. ('%d'):rep(13) .. '$'
+
 -- Returns the lists and sorted sets in one SCAN page (SCAN itself can only filter by one type).
 -- Once the samples exceed 4 MB, the remaining keys get false instead, and the drain samples them
 -- one at a time.
@@ -67,7 +70,7 @@ function steps.scan(cursor, measure)
     if kind == 'list' or kind == 'zset' then
       -- Staged keys are recognized by name, so they don't need a sample. We only sample one lease
       -- per queue, or the reply could contain a thousand messages.
-      local group = key:match('^.*:worker:%x+%-') and key:match('^(.*:worker:)') or key
+      local group = key:match(LEASE) or key
       local needs_sample = key:find(lock, 1, true) ~= 1 and not has_sample[group]
       local sample = { '', '' }
       if needs_sample then
