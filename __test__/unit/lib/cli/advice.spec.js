@@ -64,6 +64,17 @@ it.each([
     ['long synchronous handler', ['stalledConsumer']],
     ['suspended serverless function', ['stalledConsumer']],
     ['docs/acl.md', ['optionalCommand', 'stockCommand']],
+    [
+        'brokers.md#the-redis-broker-image',
+        [
+            'keepalive',
+            'noPersistence',
+            'openDefaultUser',
+            'unsigned',
+            'unsignedBroker',
+            'untrustedHeartbeat',
+        ],
+    ],
 ])('mentions "%s" for %j', (phrase, codes) => {
     codes.forEach(code => expect(advise(code, {})).toContain(phrase));
 });
