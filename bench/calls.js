@@ -7,10 +7,7 @@
 //   --rounds N   how many interleaved runs to take the median of. Default: 3
 //   --ms N       how long each load lasts. Default: 2000
 //
-// Takes about 13 minutes, plus any repeats (see steal.js). Exits with 1 if a target is missed, and
-// updates docs/gain-calls.svg unless an option shortens the run.
-
-const { availableParallelism } = require('node:os');
+// Takes about 13 minutes, plus any repeats (see steal.js). Exits with 1 if a target is missed.
 
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
@@ -23,16 +20,7 @@ const { startDelayProxy } = require('./delay-proxy.js');
 const { readCounts } = require('./options.js');
 const { installPeers } = require('./peers/install.js');
 const { startNatsServer } = require('./peers/nats.js');
-const {
-    describeRuns,
-    flag,
-    judge,
-    printHeader,
-    printRow,
-    reportSteal,
-    rounded,
-    updateChart,
-} = require('./report.js');
+const { describeRuns, judge, printHeader, printRow, reportSteal } = require('./report.js');
 const { repeatIfDisturbed } = require('./steal.js');
 const { cpuTime } = require('./usage.js');
 
@@ -118,15 +106,6 @@ const TARGETS = [
     ['1 in flight', 'latency', OURS, CORE, { max: 1.2 }],
 ];
 
-/** Includes both our best case and our worst. */
-const CHARTED = {
-    '1 ms RTT, 256 in flight': '1 ms RTT, 256 in flight',
-    '1 ms RTT, 16 in flight': '1 ms RTT, 16 in flight',
-    'loopback, 256 in flight': BUSY,
-    'loopback, 16 in flight': '16 in flight',
-    'loopback, 1 in flight': '1 in flight',
-};
-
 /** Runs each load that has this round-trip time on fresh brokers. Returns the figures by load. */
 async function measure(name, ms, roundTripMs) {
     const { nats, ...subject } = SUBJECTS[name];
@@ -169,7 +148,7 @@ async function measure(name, ms, roundTripMs) {
     return results;
 }
 
-function report(runs, isCharted) {
+function report(runs) {
     const runsOf = (name, load) => runs[name].map(round => round[load]);
     const middle = (name, load, figure) => median(runsOf(name, load).map(run => run[figure]));
 
@@ -180,22 +159,6 @@ function report(runs, isCharted) {
         printRow([load, FIGURES[figure], ...cells]);
     }
     reportSteal(runs);
-    if (isCharted) {
-        const series = [CORE, OURS, PRODUCTION];
-        const rates = load => series.map(name => rounded(middle(name, load, 'rate')));
-        const flagOf = load => flag(series.flatMap(name => runsOf(name, load)));
-        const footnote = Object.values(CHARTED).some(flagOf) ? '; † noisy' : '';
-
-        updateChart('calls', {
-            note: `200-byte payloads, 3 brokers, ${availableParallelism()} CPUs, core ${coreVersion}${footnote}`,
-            rows: Object.fromEntries(
-                Object.entries(CHARTED).map(([label, load]) => [label + flagOf(load), rates(load)]),
-            ),
-            series: ['core', OURS, PRODUCTION],
-            showsRatios: true,
-            title: 'Calls per second',
-        });
-    }
     console.log();
     for (const [load, figure, name, control, target] of TARGETS) {
         const value = middle(name, load, figure) / (control ? middle(control, load, figure) : 1);
@@ -222,7 +185,7 @@ async function main() {
             runs[name].push({ ...(await measure(name, ms)), ...(await measure(name, ms, 1)) });
         }
     }
-    report(runs, ms >= DEFAULTS.ms && rounds >= DEFAULTS.rounds);
+    report(runs);
 }
 
 mustFinish(main()).catch(error => {

@@ -224,7 +224,7 @@ async function compare({ bad = '1', list, only = '' }) {
         process.exitCode ||= Number(!isGood);
     }
     if (bad === '1' && !list && !only) {
-        updateChart('failover', {
+        updateChart({
             note: `${RATE} calls per second for ${FAULT_MS / 1000} s, core ${coreVersion}`,
             rows: Object.fromEntries(
                 Object.entries(CHARTED).map(([name, label]) => [label, lostBy[name]]),

@@ -1,6 +1,6 @@
 'use strict';
 
-const { readFileSync, writeFileSync } = require('node:fs');
+const { writeFileSync } = require('node:fs');
 const { join } = require('node:path');
 
 const { median } = require('../harness/helpers.js');
@@ -70,20 +70,18 @@ const bar = (x, y, width, index, label) =>
     text(x + width + 5, y + BAR_HEIGHT - 4, label);
 
 /** Draws a chart that's narrow enough for a phone. Each row's label goes above its bars. */
-function drawChart({ note, rows, series, showsRatios, title }) {
+function drawChart({ note, rows, series, title }) {
     const max = Math.max(1, ...Object.values(rows).flat());
     const bottom = TOP + ROW_HEIGHT * Object.keys(rows).length;
     const drawRow = ([label, values], row) => {
         const y = TOP + row * ROW_HEIGHT;
-        const ratio = (value, index) =>
-            showsRatios && index > 0 ? ` (${(value / values[0]).toFixed(1)}×)` : '';
         const drawBar = (value, index) =>
             bar(
                 MARGIN,
                 y + (index + 1) * BAR_HEIGHT,
                 1 + Math.round((BAR_WIDTH * value) / max),
                 index,
-                value.toLocaleString('en') + ratio(value, index),
+                value.toLocaleString('en'),
             );
 
         return [text(MARGIN, y + 11, label), ...values.map(drawBar)];
@@ -101,20 +99,15 @@ function drawChart({ note, rows, series, showsRatios, title }) {
 }
 
 /**
- * Replaces one of the README's two charts, docs/gain-NAME.svg. The data for both is stored in
- * docs/gain.json.
+ * Replaces the README's chart, docs/gain-failover.svg, and its data in docs/gain.json.
  *
- * @param {'calls' | 'failover'} name
- * @param {{ title: string, note: string, rows: Record<string, number[]>, series: string[], showsRatios?: boolean }} chart -
- *     each row has one value for each of the three `series`. `showsRatios` labels each value with
- *     its ratio to core's
+ * @param {{ title: string, note: string, rows: Record<string, number[]>, series: string[] }} chart -
+ *     each row has one value for each of the three `series`
  */
-function updateChart(name, chart) {
-    const data = { ...JSON.parse(readFileSync(`${CHART}.json`, 'utf8')), [name]: chart };
-
-    writeFileSync(`${CHART}.json`, `${JSON.stringify(data)}\n`);
-    writeFileSync(`${CHART}-${name}.svg`, drawChart(chart));
-    console.log(`\nChart: ${CHART}-${name}.svg`);
+function updateChart(chart) {
+    writeFileSync(`${CHART}.json`, `${JSON.stringify({ failover: chart })}\n`);
+    writeFileSync(`${CHART}-failover.svg`, drawChart(chart));
+    console.log(`\nChart: ${CHART}-failover.svg`);
 }
 
 /** Prints whether a result meets its target, and sets the exit code to 1 if it doesn't. */
