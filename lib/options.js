@@ -78,6 +78,8 @@ const checkSignatures = validate.primitive('string', "'off', 'warn' or 'require'
     return ['off', 'warn', 'require'].includes(value);
 });
 
+const checkString = validate.primitive('string', 'a string', () => true);
+
 const checkCredentials = validate.primitive('function', 'a function', () => true);
 
 /** The whole list goes to Redis with every retry, so its length is limited. */
@@ -117,9 +119,10 @@ const INTERNAL_ROUTING_CHECKS = {
 /** Options for core's queues and for rpc, which have no effect on a manager. */
 const QUEUE_OPTIONS =
     `afterCall beforeCall callTimeout childrenPerCore cleanup cleanupFilter cluster
-    clusterManagers compile compressAbove drain drainTimeout host metricsServer multiProcess password
-    path prefix publishFanOut publishSettleTime safeDelivery safeDeliveryTtl singleQueue timeout tls
-    useGzip username vendor verbose verboseExtended watcherCheckDelay wrapCall write`.split(/\s+/);
+    clusterManagers compile compressAbove drain drainTimeout echoRequest host local metricsServer
+    multiProcess password path prefix publishFanOut publishSettleTime readBatchSize safeDelivery
+    safeDeliveryTtl singleQueue timeout tls useGzip username vendor verbose verboseExtended watcher
+    watcherCheckDelay watcherPresence wrapCall write`.split(/\s+/);
 
 /** Manager options that can mean something else on a queue, or in a service's own config. */
 const AMBIGUOUS_OPTIONS = ['address', 'handleSignals', 'logger', 'name', 'port'];
@@ -150,6 +153,8 @@ const MANAGER_CHECKS = {
     routing: validate.objectOf(ROUTING_CHECKS, INTERNAL_ROUTING_CHECKS),
     signatures: checkSignatures,
     skipLateCalls: validate.boolean,
+    // Ignored, since we have no worker thread.
+    workerExecArgv: validate.arrayOf('an array of strings', checkString, { mayBeEmpty: true }),
 };
 
 const checkHost = validate.primitive(

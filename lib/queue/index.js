@@ -11,6 +11,7 @@ const { MessageBuilder } = require('./message-builder.js');
 const { checkSize, isReplyQueue } = require('./packet.js');
 const {
     awaitedResults,
+    destroyTimeoutMs,
     flushTimeoutMs,
     keyOf,
     publishSettleMs,
@@ -123,6 +124,7 @@ class Queue {
 
         await (this.#reader?.ready ??
             transport.request(requestId => transport.native.connect(requestId)));
+        await this.#builder.ready;
         return this.#imq;
     }
 
@@ -142,18 +144,19 @@ class Queue {
     /**
      * Stops reading, unsubscribes, and waits for every sent message to be confirmed or fail. Like
      * `stop()`, it doesn't wait for running handlers. One that has a lease holds the transport open
-     * itself (see `Reader.receive`).
+     * itself (see `Reader.receive`). IMQ_WRITE_FLUSH_TIMEOUT limits the wait, if it's set.
      */
     async destroy() {
         this.#setState('destroyed');
         this.updateReader();
         this.#closeSubscriber();
-        const closed = this.#handle.close(this.#closing);
+        const timeoutMs = destroyTimeoutMs();
+        const closed = this.#handle.close(this.#closing, timeoutMs);
 
         if (closed) {
             this.#trackClosing(closed);
         }
-        await Promise.all(this.#closing);
+        await withTimeout(timeoutMs, Promise.all(this.#closing));
         this.#running.whenIdle().then(() => {
             if (!this.#handle.transport) {
                 this.#pool.shutdown.queues.delete(this);
@@ -483,6 +486,7 @@ class Queue {
             logger: this.#pool.logger,
             maxMessageBytes: managerSettings.maxMessageBytes,
             pendingCalls: this.#pendingCalls,
+            readBatchSize: settings.readBatchSize,
             reportError: this.#reportError,
             running: this.#running,
             send: (to, message) => this.send(to, message),

@@ -37,6 +37,9 @@ const MIN_SWEEP_INTERVAL_MS = 100;
  */
 const DEFAULT_HANDLER_TIMEOUT_MS = 30 * 60_000;
 
+/** A Redis script can pass at most 8,000 keys to a command, and this many take milliseconds. */
+const MAX_READ_BATCH_SIZE = 4096;
+
 /**
  * Builds the transport's settings for reading a queue.
  *
@@ -49,13 +52,19 @@ function readerSettings(options, managerSettings) {
         managerSettings;
     const leaseTtl = toMs(options.safeDeliveryTtl, DEFAULT_LEASE_TTL_MS);
     const sweepInterval = toMs(options.watcherCheckDelay, 0) || DEFAULT_SWEEP_INTERVAL_MS;
+    // In core, it's the watcher that lists clients, and `cleanup` can't work without that.
+    const listsClients = options.watcher !== false;
 
     return {
-        cleanupFilter: options.cleanup ? String(options.cleanupFilter || '*') : undefined,
+        checksAliveKeys: options.watcherPresence === 'key',
+        cleanupFilter:
+            options.cleanup && listsClients ? String(options.cleanupFilter || '*') : undefined,
         concurrency,
         handlerTimeout: handlerTimeout ?? Math.max(DEFAULT_HANDLER_TIMEOUT_MS, leaseTtl),
         leaseTtl: atLeastOnce || options.safeDelivery ? leaseTtl : undefined,
+        listsClients,
         prefix: String(options.prefix),
+        readBatchSize: readBatchSize(options),
         // Setting `safeDelivery` doesn't opt in to running slow jobs twice, since @imqueue/job
         // always sets it.
         retriesAfterTimeout: atLeastOnce || handlerTimeout !== undefined,
@@ -67,10 +76,17 @@ function readerSettings(options, managerSettings) {
     };
 }
 
+/** As in core, anything but a whole number above 1 means one message per read. */
+function readBatchSize(/** @type {QueueOptions} */ options) {
+    const size = Number(options.readBatchSize);
+
+    return Number.isSafeInteger(size) && size > 1 ? Math.min(size, MAX_READ_BATCH_SIZE) : 1;
+}
+
 /**
- * Returns a test for whether to await what a handler has returned. Core ignores that value, and
- * awaiting a query builder runs it again. So only real promises count, from any realm, unless the
- * user has set an option that depends on the result.
+ * Returns a test for whether to await what a handler has returned. By default, core ignores that
+ * value, and awaiting a query builder runs it again. So only real promises count, from any realm,
+ * unless the user has set an option that depends on the result.
  *
  * @type {(managerSettings: import('../options.js').Settings) => IsAwaited}
  */
@@ -91,11 +107,20 @@ function shutdownTimeoutMs() {
     return toMs(process.env.IMQ_SHUTDOWN_TIMEOUT || undefined, DEFAULT_SHUTDOWN_TIMEOUT_MS);
 }
 
-/** Reads `flush()`'s argument, falling back to IMQ_WRITE_FLUSH_TIMEOUT. */
-function flushTimeoutMs(/** @type {unknown} */ timeout) {
+/**
+ * Reads `flush()`'s argument, falling back to IMQ_WRITE_FLUSH_TIMEOUT.
+ *
+ * @param {unknown} [timeout]
+ */
+function flushTimeoutMs(timeout) {
     const value = timeout ?? (process.env.IMQ_WRITE_FLUSH_TIMEOUT || undefined);
 
     return Math.min(toMs(value, DEFAULT_FLUSH_TIMEOUT_MS), MAX_TIMER_MS);
+}
+
+/** How long `destroy()` waits for unconfirmed messages, or `undefined` to leave it to routing. */
+function destroyTimeoutMs() {
+    return process.env.IMQ_WRITE_FLUSH_TIMEOUT ? flushTimeoutMs() : undefined;
 }
 
 /**
@@ -126,6 +151,7 @@ function keyOf(imq, name) {
 
 module.exports = {
     awaitedResults,
+    destroyTimeoutMs,
     flushTimeoutMs,
     keyOf,
     publishSettleMs,

@@ -1,9 +1,10 @@
 'use strict';
 
 const { hasReceivedSignal, shutDownOnSignal } = require('../native/process-exit.js');
-const { now, sleep } = require('../util/time.js');
+const { now, sleep, withTimeout } = require('../util/time.js');
 
 /** @import { Transport } from './index.js' */
+/** @typedef {ReturnType<Transport['hold']>} Release */
 
 /**
  * How long a newly opened queue counts as available, so that core doesn't skip it while it's still
@@ -16,6 +17,12 @@ const CONNECT_GRACE_MS = 2000;
  * can reuse its connections.
  */
 const LINGER_MS = 1000;
+
+/**
+ * How long a transport gets to close after its last queue has run out of time. Core gives its
+ * connections as long.
+ */
+const OVERDUE_CLOSE_TIMEOUT_MS = 1000;
 
 /**
  * @typedef {object} HandleOptions
@@ -39,7 +46,7 @@ const LINGER_MS = 1000;
  * then holds the transport just for that operation.
  */
 class TransportHandle {
-    /** @type {{ openedAt: number, release(): Promise<void>, transport: Transport } | undefined} */
+    /** @type {{ openedAt: number, release: Release, transport: Transport } | undefined} */
     #open;
     #options;
     #pool;
@@ -84,17 +91,22 @@ class TransportHandle {
      * transport. The queue counts as closed immediately.
      *
      * @param {Iterable<Promise<unknown>>} closingReceivers
+     * @param {number} [timeoutMs] - how long to wait, in place of the transport's own limits
      * @returns {Promise<void> | undefined} `undefined` if the queue wasn't open
      */
-    close(closingReceivers) {
+    close(closingReceivers, timeoutMs) {
         const open = this.#open;
 
+        if (!open) {
+            return undefined;
+        }
         this.#open = undefined;
-        return (
-            open &&
-            Promise.all(closingReceivers)
-                .then(() => this.#flush(open.transport))
-                .then(open.release)
+        const flushed = Promise.all(closingReceivers).then(() =>
+            this.#flush(open.transport, timeoutMs),
+        );
+
+        return withTimeout(timeoutMs, flushed).then(result =>
+            open.release(result === undefined ? OVERDUE_CLOSE_TIMEOUT_MS : undefined),
         );
     }
 
@@ -134,7 +146,7 @@ class TransportHandle {
      * listening for as long as handlers outlive `destroy()`, in case a second signal follows rpc's
      * shutdown.
      *
-     * @type {(transport: Transport, holder: 'queue' | 'request') => () => Promise<void>}
+     * @type {(transport: Transport, holder: 'queue' | 'request') => Release}
      */
     #hold(transport, holder) {
         const { imq, onSignal, onSignalIgnored, running } = this.#options;
@@ -145,8 +157,8 @@ class TransportHandle {
                 ? undefined
                 : shutDownOnSignal(() => onSignal(), onSignalIgnored);
 
-        return async () => {
-            await releaseTransport();
+        return async timeoutMs => {
+            await releaseTransport(timeoutMs);
             if (running.count === 0) {
                 stopListening?.();
             } else {
@@ -167,17 +179,17 @@ class TransportHandle {
             await this.#flush(transport);
             this.#unflushedOperations -= operations;
         }
-        sleep(LINGER_MS).then(release);
+        sleep(LINGER_MS).then(() => release());
     }
 
     /**
      * Waits for every message that this queue has sent to be confirmed or fail. `closeSender` gives
-     * them up to `routing.writeTimeout` to find a broker, then removes the queue's in-flight calls
-     * from the outbox. The queue can still send afterward.
+     * them `graceMs` or `routing.writeTimeout` to find a broker, whichever is longer, then removes
+     * the queue's in-flight calls from the outbox. The queue can still send afterward.
      */
-    #flush(/** @type {Transport} */ transport) {
+    #flush(/** @type {Transport} */ transport, graceMs = 0) {
         return transport.request(requestId =>
-            transport.native.closeSender(requestId, this.#options.senderId),
+            transport.native.closeSender(requestId, this.#options.senderId, graceMs),
         );
     }
 }

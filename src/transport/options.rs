@@ -63,6 +63,8 @@ pub struct ReadOptions {
     pub lease_ttl: Option<f64>,
     /// The maximum number of concurrent handlers.
     pub concurrency: Option<u32>,
+    /// Core's `readBatchSize`, which is 1 if it isn't set.
+    pub read_batch_size: u32,
     /// How long a handler can run before it times out and loses its concurrency slot.
     pub handler_timeout: f64,
     /// Whether a leased message is retried if its handler exceeds `handlerTimeout`.
@@ -77,6 +79,10 @@ pub struct ReadOptions {
     pub cleanup_filter: Option<String>,
     /// How often to sweep for abandoned leases and keys.
     pub sweep_interval: f64,
+    /// Whether a sweep may list clients to find out if a stock lease's owner is gone.
+    pub lists_clients: bool,
+    /// Whether a sweep looks up the owner's alive key instead, if it has one.
+    pub checks_alive_keys: bool,
 }
 
 /// Where a broker listens, and how to connect to it.

@@ -22,6 +22,7 @@ describe('RustUDPClusterManager', () => {
             aliveTimeoutCorrection: [null, '5000'],
             useAliveCheck: [null, 'false', 0, 1],
             handleSignals: [null, 'no', 0],
+            workerExecArgv: ['--trace', [1]],
             relay: [null, 'yes', 1],
             discoveryOnly: ['yes'],
             atLeastOnce: [1],

@@ -59,6 +59,16 @@ pub fn sweeper_key(prefix: &str, settings_hash: u64) -> String {
     format!("{prefix}:{settings_hash:016x}{SWEEPER_SUFFIX}")
 }
 
+/// The expiring key that a stock worker with `watcherPresence: 'key'` renews while it's running.
+pub fn alive_key(prefix: &str, owner: &str) -> String {
+    format!("{prefix}:alive:{owner}")
+}
+
+/// Whether this is an [`alive_key`].
+pub fn is_alive_key(key: &str) -> bool {
+    split_owner(key).is_some_and(|(rest, _)| rest.ends_with(":alive"))
+}
+
 /// A key for no-op writes. It never exists outside a script.
 pub fn scratch_key(queue: &str) -> String {
     format!("{queue}:never-written")
@@ -147,6 +157,11 @@ impl<'a> Lease<'a> {
             owner,
             expiry: expiry.parse().ok()?,
         })
+    }
+
+    /// Whether the owner renews an [`alive_key`].
+    pub fn has_alive_key(&self) -> bool {
+        self.id.starts_with("hb-")
     }
 
     /// Returns the consumer whose heartbeat keeps this lease alive, and the lease number.

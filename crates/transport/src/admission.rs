@@ -59,6 +59,10 @@ impl Admission {
         }
     }
 
+    pub(crate) fn blocking_time(&self) -> Duration {
+        self.blocking_time.get()
+    }
+
     pub(crate) fn is_slow(&self) -> bool {
         self.blocking_time.get() > SLOW_THRESHOLD
     }

@@ -20,7 +20,7 @@ const REQUESTS = {
     awaitReceiver: ['receiver'],
     clear: ['queue'],
     closeReceiver: ['receiver'],
-    closeSender: ['sender'],
+    closeSender: ['sender', 'grace'],
     connect: [],
     flush: [],
     publish: ['channel', 'payload', 'fansOut', 'settleTime'],

@@ -107,6 +107,34 @@ describe('destroy', () => {
         expect(['exit', 'SIGTERM'].flatMap(name => process.listeners(name))).toEqual([]);
     });
 
+    it.each(['closeReceiver', 'closeSender'])(
+        'gives up on %s after IMQ_WRITE_FLUSH_TIMEOUT, and closes in the background',
+        async step => {
+            process.env.IMQ_WRITE_FLUSH_TIMEOUT = '2000';
+            const { native, queue } = await startQueue();
+
+            native.stall(step, 'shutDown');
+            const destroying = queue.destroy();
+
+            await advance(1999);
+            expect(await isPending(destroying)).toBe(true);
+            await advance(1);
+            expect(await isPending(destroying)).toBe(false);
+            expect(native.requests.shutDown).toMatchObject([{ limit: 1000 }]);
+            await native.finish('shutDown');
+            expect(native.close).toHaveBeenCalled();
+        },
+    );
+
+    it('keeps its messages from timing out before IMQ_WRITE_FLUSH_TIMEOUT', async () => {
+        process.env.IMQ_WRITE_FLUSH_TIMEOUT = '90000';
+        const { native, queue } = await startQueue();
+
+        await queue.destroy();
+        expect(native.requests.closeSender).toMatchObject([{ grace: 90_000 }]);
+        expect(native.requests.shutDown).toMatchObject([{ limit: 5000 }]);
+    });
+
     it('flushes only its own messages, and leaves a shared transport open', async () => {
         const { createQueue, native, queue } = await startQueue();
 

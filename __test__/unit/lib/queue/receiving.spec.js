@@ -19,8 +19,11 @@ const FAILURE = new Error('handler failed');
 
 describe('read settings', () => {
     const DEFAULTS = {
+        checksAliveKeys: false,
         handlerTimeout: 1_800_000,
+        listsClients: true,
         prefix: 'imq',
+        readBatchSize: 1,
         retriesAfterTimeout: false,
         retriesFailedJobs: false,
         retryDelays: [1000, 10_000, 60_000, 600_000],
@@ -69,6 +72,26 @@ describe('read settings', () => {
             {},
             { cleanupFilter: 'a*' },
         ],
+        [
+            "don't list clients or clean up with watcher: false",
+            { cleanup: true, watcher: false },
+            {},
+            { listsClients: false },
+        ],
+        [
+            "include watcherPresence: 'key'",
+            { watcherPresence: 'key' },
+            {},
+            { checksAliveKeys: true },
+        ],
+        ['include readBatchSize', { readBatchSize: '64' }, {}, { readBatchSize: 64 }],
+        ['limit readBatchSize', { readBatchSize: 2 ** 40 }, {}, { readBatchSize: 4096 }],
+        ...[0, -5, 2.5, Infinity, 'many', null].map(readBatchSize => [
+            `ignore a readBatchSize of ${readBatchSize}, as core does`,
+            { readBatchSize },
+            {},
+            {},
+        ]),
         [
             'use watcherCheckDelay as the sweep interval',
             { watcherCheckDelay: 700 },
@@ -141,6 +164,14 @@ describe('handlers', () => {
         await native.deliver([aPacket(), aPacket({ message: 'job' }), aPacket()]);
         expect(handler).toHaveBeenCalledTimes(count);
         expect(native.dispatched.mock.calls).toEqual([[expect.any(Number), 0, hasPacedJob]]);
+    });
+
+    it('run up to readBatchSize of a batch that has a job, and still pace the queue', async () => {
+        const { handler, native } = await startQueue({ readBatchSize: 3 });
+
+        await native.deliver([aPacket({ message: 'job' }), aPacket(), aPacket(), aPacket()]);
+        expect(handler).toHaveBeenCalledTimes(3);
+        expect(native.dispatched.mock.calls).toEqual([[expect.any(Number), 0, true]]);
     });
 
     it.each([

@@ -40,6 +40,7 @@ const full: RustUDPClusterManagerOptions = {
 };
 new RustUDPClusterManager(full);
 new RustUDPClusterManager({ name: 'imq-broker', maxBrokers: 16, relay: false });
+new RustUDPClusterManager({ workerExecArgv: [] });
 // @ts-expect-error `port` must be a number
 new RustUDPClusterManager({ port: '63000' });
 // @ts-expect-error there is no such option

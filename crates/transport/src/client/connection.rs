@@ -252,6 +252,11 @@ impl Connection {
         self.parser.max_string_bytes = bytes;
     }
 
+    /// Leaves room in each reply for a batch of this size, besides its largest message.
+    pub(crate) fn allow_batches_of(&mut self, bytes: usize) {
+        self.parser.batch_bytes = bytes;
+    }
+
     /// Buffers a command. The buffer is only flushed while a caller is waiting for a reply.
     pub(crate) fn send(&mut self, command: &Cmd) {
         self.write_command(command.args_iter().len(), || args(command));

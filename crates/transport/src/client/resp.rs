@@ -15,7 +15,7 @@ const MAX_LINE_BYTES: usize = 4096;
 const MAX_DEPTH: usize = 4;
 /// The memory charged for each element of a reply, on top of its contents.
 const ELEMENT_BYTES: usize = 128;
-/// How far a reply can exceed the string limit, to leave room for the rest of a batch.
+/// How far a reply can exceed its string and batch limits, to leave room for its elements.
 const EXTRA_BYTES: usize = 1_000_000;
 /// The memory charged for a skipped string, since earlier elements can pin a buffer of this size.
 const SKIPPED_STRING_BYTES: usize = 256 * 1024;
@@ -42,6 +42,8 @@ pub(crate) struct Malformed;
 pub(crate) struct Parser {
     /// Longer strings are skipped and returned as [`Reply::TooLarge`].
     pub(crate) max_string_bytes: usize,
+    /// The room that a reply has for the rest of a batch, besides its largest string.
+    pub(crate) batch_bytes: usize,
     /// Incomplete arrays and their declared lengths, outermost first.
     arrays: Vec<(Vec<Reply>, usize)>,
     expected: Expected,
@@ -66,6 +68,7 @@ impl Parser {
     pub(crate) fn new(max_string_bytes: usize) -> Self {
         Self {
             max_string_bytes,
+            batch_bytes: 0,
             arrays: Vec::new(),
             expected: Expected::Line,
             reply_bytes: 0,
@@ -88,7 +91,7 @@ impl Parser {
     }
 
     pub(crate) fn max_reply_bytes(&self) -> usize {
-        self.max_string_bytes + EXTRA_BYTES
+        self.max_string_bytes + self.batch_bytes + EXTRA_BYTES
     }
 
     /// Consumes input up to the end of the next reply. Returns `None` if it's still incomplete.

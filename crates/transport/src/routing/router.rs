@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tracing::debug;
 
@@ -35,6 +36,20 @@ pub(crate) struct RoutingStats {
     pub(crate) counters: BrokerCounters,
 }
 
+/// A sender that's being destroyed.
+#[derive(Debug)]
+pub(super) struct Closing {
+    pub(super) since: Time,
+    /// How long the user wants to wait for its messages. No timeout fails them until then.
+    grace: Duration,
+}
+
+impl Closing {
+    pub(super) fn has_grace(&self, time: Time) -> bool {
+        time.saturating_sub(self.since) < self.grace
+    }
+}
+
 /// Decides where and when each message is written. After each call, the owner must take and execute
 /// the [`actions`](Self::actions).
 #[derive(Debug)]
@@ -51,8 +66,8 @@ pub(crate) struct Router {
     pub(super) parked: ParkedJobs,
     /// When any write last made progress.
     pub(super) progress_at: Time,
-    /// The senders that are being destroyed, and since when.
-    pub(super) closing: HashMap<u32, Time>,
+    /// The senders that are being destroyed.
+    pub(super) closing: HashMap<u32, Closing>,
     pub(super) is_shutting_down: bool,
     /// The last time that no broker was connected. Only tracked with `atLeastOnce`.
     pub(super) cut_off_at: Time,
@@ -276,13 +291,21 @@ impl Router {
     }
 
     /// Limits the wait for a destroyed sender's messages to `write_timeout`, unless a broker is only
-    /// paused. Call this repeatedly until it returns true, meaning that every message up to `seq`
-    /// was confirmed or has failed.
-    pub(crate) fn close_sender(&mut self, sender: u32, seq: u64, now: Time) -> bool {
+    /// paused, or the user has asked for a longer `grace`. Call this repeatedly until it returns
+    /// true, meaning that every message up to `seq` was confirmed or has failed.
+    pub(crate) fn close_sender(
+        &mut self,
+        sender: u32,
+        seq: u64,
+        grace: Duration,
+        now: Time,
+    ) -> bool {
         let is_from_sender = |message: &Message| message.sender == sender && message.seq <= seq;
         let is_busy = self.has_outstanding(is_from_sender);
         if is_busy {
-            self.closing.entry(sender).or_insert(now);
+            self.closing
+                .entry(sender)
+                .or_insert(Closing { since: now, grace });
         } else {
             self.closing.remove(&sender);
             self.discard_calls(is_from_sender);

@@ -11,7 +11,7 @@
 //! | `subscription.rs` | Listens for events |
 //! | `lease_manager.rs` | Runs the lease table's steps in Redis |
 //! | `timer.rs` | Moves delayed messages when they're due |
-//! | `sweep.rs` | Cleans up after other processes |
+//! | `sweep/` | Cleans up after other processes |
 //! | `presence.rs` | Refreshes our presence keys, and finds out where a queue is being read |
 //! | `eviction.rs` | Warns if Redis evicts keys |
 //! | `listed.rs` | Handles DNS changes and duplicate addresses |

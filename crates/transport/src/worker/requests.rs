@@ -111,8 +111,11 @@ async fn serve(
                 None => sleep(FLUSH_INTERVAL).await,
             }
         },
-        Request::CloseSender(sender) => {
-            flush(context, |router, now| router.close_sender(sender, seq, now)).await
+        Request::CloseSender(sender, grace) => {
+            flush(context, |router, now| {
+                router.close_sender(sender, seq, grace, now)
+            })
+            .await
         }
         Request::Publish(event) => {
             publish::publish(context, seq, event).await;

@@ -104,11 +104,32 @@ fn closing_sender_gives_a_frozen_broker_thirty_seconds_and_a_disconnected_one_fi
         for (time, is_closed) in [(0, false), (limit - 100, false), (300, true)] {
             world.run(time);
             assert_eq!(
-                world.route(|router, now| router.close_sender(0, 0, now)),
+                world.route(|router, now| router.close_sender(0, 0, Duration::ZERO, now)),
                 is_closed
             );
         }
         assert_eq!(failures(&world), [Failure::OutcomeUnknown]);
+    }
+}
+
+#[test]
+fn no_timeout_fails_a_closing_senders_messages_during_its_grace_period() {
+    let grace = Duration::from_secs(60);
+    for (outbox, is_disconnected) in [(None, false), (None, true), (OUTBOX, false), (OUTBOX, true)]
+    {
+        let mut world = World::new(1, outbox);
+        world.brokers[0].is_frozen = true;
+        if is_disconnected {
+            world.disconnect(0, 0, 0);
+        }
+        world.send();
+        for (time, is_closed) in [(0, false), (59_900, false), (300, true)] {
+            world.run(time);
+            assert_eq!(
+                world.route(|router, now| router.close_sender(0, 0, grace, now)),
+                is_closed
+            );
+        }
     }
 }
 
@@ -261,7 +282,11 @@ fn closing_sender_does_not_wait_for_messages_sent_after_it_was_restarted() {
         ..Message::default()
     };
     world.route(|router, now| router.send([message.into()], now));
-    let is_closed = [1, 2].map(|seq| world.router.close_sender(0, seq, Time::ZERO));
+    let is_closed = [1, 2].map(|seq| {
+        world
+            .router
+            .close_sender(0, seq, Duration::ZERO, Time::ZERO)
+    });
     assert_eq!(is_closed, [true, false]);
 }
 
@@ -352,7 +377,7 @@ fn sender_that_has_finished_closing_can_wait_out_an_outage_again() {
     let mut world = World::new(1, OUTBOX);
     world.send();
     for _ in 0..2 {
-        world.route(|router, now| router.close_sender(0, 0, now));
+        world.route(|router, now| router.close_sender(0, 0, Duration::ZERO, now));
         world.run(5);
     }
     world.disconnect(0, 0, 0);

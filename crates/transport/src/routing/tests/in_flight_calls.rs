@@ -1,5 +1,7 @@
 //! Tests in-flight rpc calls. Replies only arrive when a test calls `answer`.
 
+use std::time::Duration;
+
 use super::simulation::World;
 use super::{DrainState, Failure, Membership, OUTBOX, StateInput};
 
@@ -189,7 +191,7 @@ fn large_messages_are_evicted_before_small_calls() {
 #[test]
 fn closing_a_client_discards_its_calls() {
     let mut world = three_running_calls();
-    assert!(world.route(|router, now| router.close_sender(0, 0, now)));
+    assert!(world.route(|router, now| router.close_sender(0, 0, Duration::ZERO, now)));
     assert_eq!(world.router.outbox_stats().messages, 0);
 }
 

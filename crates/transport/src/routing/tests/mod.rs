@@ -153,7 +153,7 @@ fn write_never_times_out_while_making_progress() {
         (world.brokers[0].latency, world.brokers[0].shows_progress) = (60_000, true);
         world.send();
         world.run_with(60_100, |world| {
-            world.route(|router, now| router.close_sender(0, 0, now));
+            world.route(|router, now| router.close_sender(0, 0, Duration::ZERO, now));
         });
         assert!(is_written_once(&world));
     }
@@ -277,7 +277,7 @@ fn message_waits_30s_for_a_broker_or_5s_if_closing() {
         let mut world = World::new(0, None);
         world.send();
         if is_closing {
-            assert!(!world.route(|router, now| router.close_sender(0, 0, now)));
+            assert!(!world.route(|router, now| router.close_sender(0, 0, Duration::ZERO, now)));
         }
         world.run(time);
         assert_eq!(world.fates[0].errors, []);

@@ -59,7 +59,7 @@ fn parked_jobs_keep_their_room_during_an_outage_until_their_sender_closes() {
     world.disconnect(0, 0, 0);
     world.run(3000);
     assert_eq!(world.allowance.usage(), (10, 8010));
-    world.route(|router, now| router.close_sender(0, 0, now));
+    world.route(|router, now| router.close_sender(0, 0, Duration::ZERO, now));
     world.run(5200);
     assert!(world.fates.iter().all(|fate| fate.errors.len() == 1));
     assert_eq!(world.allowance.usage(), (0, 0));

@@ -1,5 +1,7 @@
 //! Tests redelivery from the outbox.
 
+use std::time::Duration;
+
 use super::simulation::World;
 use super::{Failure, Membership, StateInput};
 use crate::routing::DrainState;
@@ -353,7 +355,7 @@ fn delayed_messages_on_a_frozen_broker_are_redelivered_before_closing() {
     world.run(100);
     world.brokers[0].is_frozen = true;
     world.run(2500);
-    while !world.route(|router, now| router.close_sender(0, 0, now)) {
+    while !world.route(|router, now| router.close_sender(0, 0, Duration::ZERO, now)) {
         world.run(5);
     }
     assert_eq!(world.brokers[1].delayed.len(), 100);

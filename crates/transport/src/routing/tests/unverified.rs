@@ -103,9 +103,9 @@ fn search_waits_for_a_distant_broker() {
 fn closing_a_sender_immediately_redelivers_only_its_own_messages() {
     let mut world = hung_world(60_000);
     for (sender, rewritten) in [(1, 0), (0, 1)] {
-        world.route(|router, now| router.close_sender(sender, 0, now));
+        world.route(|router, now| router.close_sender(sender, 0, Duration::ZERO, now));
         assert_eq!(world.run(200), [0, rewritten]);
-        assert!(world.route(|router, now| router.close_sender(sender, 0, now)));
+        assert!(world.route(|router, now| router.close_sender(sender, 0, Duration::ZERO, now)));
     }
 }
 

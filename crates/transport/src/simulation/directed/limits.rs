@@ -119,7 +119,7 @@ fn jobs_that_were_given_up_on_make_room_for_new_ones() {
     let mut fleet = Fleet::new(1, Some(1000));
     fleet.brokers[0].set_full(true);
     fleet.send(job(QUEUE, "a"));
-    fleet.request(Request::CloseSender(1), 6000).unwrap();
+    fleet.request(Request::CloseSender(1, ms(0)), 6000).unwrap();
     // If it lacked room, it would wait for a confirmation.
     let seq = fleet.send(job(QUEUE, "b"));
     fleet.run(TICK);

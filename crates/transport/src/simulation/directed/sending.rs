@@ -221,7 +221,7 @@ fn closing_a_sender_gives_up_on_its_parked_jobs_only() {
         sender: 2,
         ..job(QUEUE, "b")
     });
-    fleet.request(Request::CloseSender(1), 6000).unwrap();
+    fleet.request(Request::CloseSender(1, ms(0)), 6000).unwrap();
     fleet.brokers[0].set_full(false);
     fleet.run(1200);
     assert_eq!(fleet.brokers[0].list(QUEUE), ["b"]);

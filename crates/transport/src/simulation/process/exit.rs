@@ -91,7 +91,9 @@ impl Process {
                     .map(|id| self.request(Request::Close(id))),
             )
             .await;
-            self.request(Request::CloseSender(SENDER)).await.ok();
+            self.request(Request::CloseSender(SENDER, Duration::ZERO))
+                .await
+                .ok();
         };
         // A blocked event loop can't observe the completion.
         let blocked_time = self.blocked_until.get().saturating_sub(now());

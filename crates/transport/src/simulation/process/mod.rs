@@ -242,6 +242,7 @@ impl Process {
                 prefix: "imq".into(),
                 lease_ttl: scenario.has_leases.then_some(scenario.lease_ttl),
                 concurrency,
+                read_batch_size: scenario.read_batch_size(),
                 handler_timeout: scenario.handler_timeout,
                 retries_after_timeout: true,
                 retries_failed_jobs: self.world.scenario.has_failing_jobs,
@@ -249,6 +250,8 @@ impl Process {
                 watches_length: scenario.seed.is_multiple_of(3),
                 cleanup_filter: Some("*:client".into()),
                 sweep_interval: seconds(5),
+                lists_clients: true,
+                checks_alive_keys: false,
             })
         };
         drop(self.request(Request::Open(

@@ -96,6 +96,10 @@ impl Work {
 }
 
 impl Scenario {
+    pub(super) fn read_batch_size(&self) -> usize {
+        if self.seed % 7 == 3 { 16 } else { 1 }
+    }
+
     /// Returns a scenario with `atLeastOnce`, ordinary traffic and no faults.
     pub(super) fn recommended(seed: u64) -> Self {
         Self {

@@ -21,7 +21,6 @@ use redis::Cmd;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use super::pacing::MAX_BATCH_BYTES;
 use super::watch::{CopyKeys, ReadWatch};
 use super::{REJECTED_POP_DELAY, Reader};
 use crate::api::log_code::LogCode;
@@ -48,7 +47,12 @@ impl Reader {
         let new = Vec::from_iter((0..=parts).map(|_| batch_copy_key(queue, random())));
         let spent = self.spent_copy.take();
         let spent = spent.unwrap_or_else(|| vec![scratch_key(queue)]);
-        let args = (count, MAX_BATCH_BYTES, COPY_TTL.as_millis() as u64, parts);
+        let args = (
+            count,
+            self.granted.max_bytes(),
+            COPY_TTL.as_millis() as u64,
+            parts,
+        );
         let script = POP_MORE.eval((queue, &new, &spent), args);
         let keys = CopyKeys { new, spent };
         self.watch.unanswered_copy.replace(Some(keys));

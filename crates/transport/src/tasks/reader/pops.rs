@@ -13,7 +13,7 @@ use redis::Cmd;
 use tokio::time::sleep;
 
 use super::Reader;
-use super::pacing::{MAX_BATCH_BYTES, SHORTEST_BLOCK_TIME};
+use super::pacing::SHORTEST_BLOCK_TIME;
 use super::reservations::Reservations;
 use crate::client::connection::{command, even_if_full};
 use crate::client::resp::Reply;
@@ -143,7 +143,9 @@ impl Reader {
         let further_pops = match &keys[1..] {
             [] => None,
             [key] => Some(pop(key)),
-            further_keys => Some(LEASE_MORE.eval((&*queue, further_keys), MAX_BATCH_BYTES)),
+            further_keys => {
+                Some(LEASE_MORE.eval((&*queue, further_keys), self.granted.max_bytes()))
+            }
         };
 
         self.ask_for_length();

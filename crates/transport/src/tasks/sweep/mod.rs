@@ -1,13 +1,12 @@
-//! Cleans up what other processes have left on a broker: abandoned leases and, with `cleanup`,
-//! orphaned queue keys.
+//! Cleans up what other processes have left on a broker: abandoned leases (`leases.rs`) and,
+//! with `cleanup`, orphaned queue keys (`cleanup.rs`).
 //!
 //! A sweep scans every key and may list every connection, so a large fleet can't afford one per
 //! process. Processes with the same settings share an expiring lock, and only its holder sweeps.
 //! The lock just saves work: every step is safe to run in several processes concurrently.
-//!
-//! Our consumers have a heartbeat and an index, which `leases/` monitors. The sweep covers leases
-//! that only have an expiry, which come from stock services and reply queues. If one of our own
-//! leases has expired, the sweep just adds it back to its consumer's index.
+
+mod cleanup;
+mod leases;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -15,30 +14,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use imqueue_common::Level;
-use imqueue_redis::keys::{
-    ClientName, DEAD_LETTER_SUFFIX, Lease, SWEEPER_SUFFIX, printable, sweeper_key,
-};
+use imqueue_redis::keys::{ClientName, printable, sweeper_key};
 use redis::{Cmd, ToRedisArgs};
 use tokio::time::{Instant, sleep};
 
+use self::leases::{LEASE_GRACE, OwnerChecks};
 use crate::ReceiverKind;
 use crate::api::log_code::LogCode;
 use crate::broker::Broker;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::context::Context;
-use crate::system::unix_millis;
 
 /// How often to check for a new reader while there's nothing to sweep. This doesn't touch Redis.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long a suspect lease's owner has to come back. It may have just lost its connection, or
-/// stalled along with its broker.
-const LEASE_GRACE: Duration = Duration::from_secs(2);
-
-/// How long a key must be orphaned before `cleanup` deletes it. A new client may not have
-/// discovered this broker yet, and a busy one may not have connected.
-const CLEANUP_GRACE: Duration = Duration::from_secs(60);
 
 /// Limits each scan to this many 1,000-key pages, to keep it cheap on a large database.
 const MAX_PAGES: usize = 10;
@@ -50,9 +39,6 @@ const MAX_KEY_BYTES: usize = 1024;
 /// The maximum number of keys per EXISTS or DEL, so that neither blocks Redis.
 const MAX_COMMAND_KEYS: usize = 1000;
 
-/// The maximum number of orphaned keys to track at a time.
-const MAX_ORPHANS: usize = 50_000;
-
 /// Runs until this broker's Redis is lost.
 pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
     let mut sweep = Sweep {
@@ -60,6 +46,7 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
         broker,
         cursors: HashMap::new(),
         orphans: BTreeMap::new(),
+        ownerless: BTreeSet::new(),
         lock: None,
     };
     while broker.connected(context).await {
@@ -72,6 +59,7 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
             sweep.lock = None;
             // An owner may come and go while we aren't looking.
             sweep.orphans.clear();
+            sweep.ownerless.clear();
         }
         sleep(settings.interval).await;
     }
@@ -81,7 +69,7 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
 #[derive(Hash)]
 struct SweepSettings {
     lock_prefix: String,
-    lease_prefixes: BTreeSet<String>,
+    lease_prefixes: BTreeMap<String, OwnerChecks>,
     cleanup_patterns: BTreeSet<String>,
     interval: Duration,
 }
@@ -113,9 +101,15 @@ impl SweepSettings {
                 options.cleanup_filter.as_ref()?
             ))
         });
+        let mut lease_prefixes = BTreeMap::<_, OwnerChecks>::new();
+        for options in leasing {
+            let checks = lease_prefixes.entry(options.prefix.clone()).or_default();
+            checks.lists_clients |= options.lists_clients;
+            checks.checks_alive_keys |= options.checks_alive_keys;
+        }
         Some(Self {
             lock_prefix: prefixes.min()?.clone(),
-            lease_prefixes: leasing.map(|options| escape(&options.prefix)).collect(),
+            lease_prefixes,
             cleanup_patterns: patterns.collect(),
             interval: readers.map(|options| options.sweep_interval).min()?,
         })
@@ -130,6 +124,8 @@ struct Sweep<'a> {
     cursors: HashMap<String, String>,
     /// When each key was first seen without an owner.
     orphans: BTreeMap<String, Instant>,
+    /// The leases whose owners were absent for the first time in the last sweep.
+    ownerless: BTreeSet<String>,
     /// The key and expiry time of the lock, if we hold it.
     lock: Option<(String, Instant)>,
 }
@@ -137,9 +133,7 @@ struct Sweep<'a> {
 impl Sweep<'_> {
     async fn run_if_elected(&mut self, settings: &SweepSettings) -> Option<()> {
         self.take_lock(settings).await?;
-        for prefix in &settings.lease_prefixes {
-            self.find_suspect_leases(prefix).await?;
-        }
+        self.find_suspect_leases(&settings.lease_prefixes).await?;
         self.clean_up(&settings.cleanup_patterns).await
     }
 
@@ -167,124 +161,6 @@ impl Sweep<'_> {
             .execute_even_if_full(self.context, &key, &set)
             .await;
         (reply.ok()? != Reply::Nil).then(|| self.lock = Some((key, now + ttl)))
-    }
-
-    /// Reports leases that have expired, or whose process isn't connected, to the lease table.
-    async fn find_suspect_leases(&mut self, prefix: &str) -> Option<()> {
-        let seen_at = unix_millis();
-        let mut keys = self.scan(&format!("{prefix}:*:worker:*")).await?;
-        // Group each consumer's leases, so that they're handled in the same rounds.
-        keys.sort();
-        let may_be_abandoned = |lease: &Lease<'_>| {
-            let has_heartbeat = lease.consumer_and_number().is_some();
-            lease.expiry < seen_at
-                || (!has_heartbeat && lease.owner != Some(&self.context.settings.owner))
-        };
-        let leases = keys
-            .iter()
-            .filter_map(|key| Some((key, Lease::parse(key).filter(may_be_abandoned)?)));
-        let leases = Vec::from_iter(leases);
-        if leases.is_empty() {
-            return Some(());
-        }
-        sleep(LEASE_GRACE).await;
-        // CLIENT LIST is expensive, and most of these leases are gone by now.
-        let keys = Vec::from_iter(leases.iter().map(|(key, _)| *key));
-        if self.sum_over_keys("EXISTS", &keys).await? == 0 {
-            return Some(());
-        }
-        let clients = self.clients(self.broker).await;
-        let owners = clients
-            .map(|clients| BTreeSet::from_iter(clients.into_iter().map(|client| client.owner)));
-        let is_gone = |owner| {
-            owners
-                .as_ref()
-                .is_some_and(|owners| !owners.contains(&printable(owner)))
-        };
-        self.context.leases(|table, _| {
-            for (key, lease) in leases {
-                if lease.expiry < seen_at || lease.owner.is_some_and(is_gone) {
-                    table.on_suspect_lease(&self.broker.endpoint, key);
-                }
-            }
-        });
-        Some(())
-    }
-
-    /// Deletes matching keys whose queue hasn't had a connection for [`CLEANUP_GRACE`], unless it's
-    /// connected to another broker.
-    async fn clean_up(&mut self, patterns: &BTreeSet<String>) -> Option<()> {
-        for pattern in patterns {
-            for key in self.scan(pattern).await? {
-                let is_permanent = [":watch:lock", DEAD_LETTER_SUFFIX, SWEEPER_SUFFIX]
-                    .iter()
-                    .any(|suffix| key.ends_with(suffix));
-                if !is_permanent && self.orphans.len() < MAX_ORPHANS {
-                    self.orphans.entry(key).or_insert_with(Instant::now);
-                }
-            }
-        }
-        if !self.orphans.is_empty() {
-            let own_queues = self
-                .context
-                .receivers()
-                .into_iter()
-                .map(|receiver| receiver.queue.to_string());
-            let connected = self
-                .clients(self.broker)
-                .await?
-                .into_iter()
-                .map(|client| client.queue);
-            self.spare_keys_of(&connected.chain(own_queues).collect());
-        }
-        let is_old = |since: &Instant| since.elapsed() >= CLEANUP_GRACE;
-        if self.orphans.values().any(is_old) {
-            self.spare_keys_of(&self.queues_on_other_brokers().await?);
-        }
-        let old = self.orphans.iter().filter(|(_, since)| is_old(since));
-        let old = Vec::from_iter(old.map(|(key, _)| key.clone()));
-        self.orphans
-            .retain(|key, _| old.binary_search(key).is_err());
-        if let Some(example) = old.first()
-            && let count @ 1.. = self.sum_over_keys("DEL", &old).await?
-        {
-            let line = format!("cleanup deleted {count} orphaned keys, such as {example}");
-            self.context
-                .log_about(self.broker, Level::Info, LogCode::CleanedUp, line);
-        }
-        Some(())
-    }
-
-    /// Removes these queues' keys from the orphan list. They all start with the queue's own key.
-    ///
-    /// A connection's name may only have the queue's printable form, so that's enough to spare it.
-    fn spare_keys_of(&mut self, queues: &BTreeSet<String>) {
-        let queues = BTreeSet::from_iter(queues.iter().map(|queue| printable(queue)));
-        self.orphans.retain(|key, _| {
-            let key = printable(key);
-            let mut ends = key
-                .match_indices(':')
-                .map(|(offset, _)| offset)
-                .chain([key.len()]);
-            !ends.any(|end| queues.contains(&key[..end]))
-        });
-    }
-
-    /// Returns the queues connected to other brokers. Their owners are alive, just cut off from
-    /// this one.
-    async fn queues_on_other_brokers(&self) -> Option<BTreeSet<String>> {
-        let context = self.context;
-        let mut queues = BTreeSet::new();
-        for other in context.brokers() {
-            if other.id != self.broker.id && context.state(&other).is_connected() {
-                let limit = context.settings.routing.request_timeout;
-                let clients = other
-                    .unless_silent(context, limit, self.clients(&other))
-                    .await??;
-                queues.extend(clients.into_iter().map(|client| client.queue));
-            }
-        }
-        Some(queues)
     }
 
     /// Scans up to [`MAX_PAGES`] more pages, and returns the matching keys.
