@@ -118,7 +118,7 @@ const HISTOGRAMS = [
     },
     {
         name: 'queue_wait_duration_seconds',
-        help: 'Time that a call with a callTimeout waited before it was started or skipped',
+        help: 'Time that a call with a time limit waited before it was started or skipped',
         field: 'waitTime',
     },
 ];

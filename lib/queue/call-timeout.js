@@ -1,30 +1,76 @@
 'use strict';
 
-// Works out how long an rpc client waits for a reply.
-//
-// That's normally the `callTimeout` in its queue's options. But with rpc's `singleQueue`, all clients
-// send through the first one's queue while keeping their own timeouts, and a request doesn't say
-// which client made it. We use the longest, so that we never give up on a call before its caller.
-
 const { toMs } = require('../util/time.js');
-
-/** @typedef {import('../native/types.js').CoreQueue['options']} QueueOptions */
+const { findScopedCallTimeout } = require('./rpc-scope.js');
 
 /** The longest timeout of any `singleQueue` client so far. Like rpc's queue, it's per process. */
 let sharedTimeoutMs = 0;
 
-/** Call this for each client's queue. Even with `singleQueue`, every client has one for events. */
-function recordCallTimeout(/** @type {QueueOptions} */ { callTimeout, singleQueue }) {
-    if (singleQueue) {
-        sharedTimeoutMs = Math.max(sharedTimeoutMs, toMs(callTimeout, 0) || Infinity);
+/**
+ * Works out how long an rpc client waits for a reply. If in doubt, it errs on the long side, so that
+ * we never give up on a call before its caller.
+ *
+ * That's the limit of the enclosing `withCallTimeout()`, or else the `callTimeout` in the queue's
+ * options. But with rpc's `singleQueue`, all clients send through the first one's queue while keeping
+ * their own timeouts, and a request doesn't say which client made it, so we use the longest.
+ */
+class CallTimeout {
+    #logger;
+    #options;
+    /** @type {(() => number | undefined) | undefined} */
+    #scopedCallTimeout;
+    /** Why we couldn't find that function. @type {string | undefined} */
+    #problem;
+
+    /**
+     * Create one along with each client's queue. Even with `singleQueue`, every client has a queue
+     * for events.
+     *
+     * @param {import('../native/types.js').QueueOptions} options
+     * @param {import('../util/logger.js').ThrottledLogger} logger
+     */
+    constructor(options, logger) {
+        this.#logger = logger;
+        this.#options = options;
+        if (options.singleQueue) {
+            sharedTimeoutMs = Math.max(sharedTimeoutMs, toMs(options.callTimeout, 0) || Infinity);
+        }
+        /** Resolves once we know whether we can see the client's scopes. */
+        this.ready = findScopedCallTimeout().then(
+            found => void (this.#scopedCallTimeout = found),
+            error => void (this.#problem = error.message),
+        );
+    }
+
+    /**
+     * Returns a call's timeout in ms, or 0 for no limit. Call this in the caller's async context.
+     *
+     * @param {{ sentAt?: unknown }} request
+     */
+    of(request) {
+        // Any rpc that has scopes also puts the time in its requests.
+        if (!this.#scopedCallTimeout && request.sentAt !== undefined) {
+            this.#warn();
+            return 0;
+        }
+        const { callTimeout, singleQueue } = this.#options;
+        const timeout =
+            this.#scopedCallTimeout?.() ?? (singleQueue ? sharedTimeoutMs : callTimeout);
+
+        return timeout === Infinity ? 0 : toMs(timeout, 0);
+    }
+
+    #warn() {
+        if (this.#problem !== undefined) {
+            this.#logger.onceInProcess(
+                'warn',
+                'callTimeoutUnknown',
+                `cannot reach a client's copy of @imqueue/rpc (${this.#problem}), so its calls ` +
+                    'are never skipped, dropped or counted as timeouts, in case they use ' +
+                    'withCallTimeout(). Keep @imqueue/rpc out of your bundle',
+            );
+        }
     }
 }
 
-/** Returns the timeout in ms for the calls that a queue sends, or 0 for no limit. */
-function callTimeoutMs(/** @type {QueueOptions} */ { callTimeout, singleQueue }) {
-    const timeoutMs = singleQueue ? sharedTimeoutMs : toMs(callTimeout, 0);
-
-    return timeoutMs === Infinity ? 0 : timeoutMs;
-}
-
-module.exports = { callTimeoutMs, recordCallTimeout };
+exports.CallTimeout = CallTimeout;

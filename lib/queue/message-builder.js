@@ -1,15 +1,16 @@
 'use strict';
 
-const { callTimeoutMs, recordCallTimeout } = require('./call-timeout.js');
+const { CallTimeout } = require('./call-timeout.js');
 const { errorReply } = require('./error-reply.js');
 const { encode, isReplyQueue } = require('./packet.js');
 const { keyOf, readDelay } = require('./settings.js');
 
 /** Turns the arguments of a queue's `send()` into messages for the transport. */
 class MessageBuilder {
+    /** Only an rpc client's reply queue has one. */
+    #callTimeout;
     #handle;
     #imq;
-    #isReplyQueue;
     #pool;
 
     /**
@@ -20,17 +21,21 @@ class MessageBuilder {
     constructor(imq, pool, handle) {
         this.#handle = handle;
         this.#imq = imq;
-        this.#isReplyQueue = isReplyQueue(imq.name);
         this.#pool = pool;
-        if (this.#isReplyQueue) {
-            recordCallTimeout(imq.options);
-        }
+        this.#callTimeout = isReplyQueue(imq.name)
+            ? new CallTimeout(imq.options, pool.logger)
+            : undefined;
+    }
+
+    /** Until this resolves, calls may be built without their timeouts. */
+    get ready() {
+        return this.#callTimeout?.ready;
     }
 
     /**
      * @param {string} id - the message's UUID
      * @param {string} to - the destination queue's name
-     * @param {unknown} message
+     * @param {any} message
      * @param {number} [delay] - in ms
      * @param {number} [answers] - the ID of the running message that this one replies to or
      *     reschedules
@@ -38,7 +43,7 @@ class MessageBuilder {
      */
     build(id, to, message, delay, answers) {
         // This is how the transport tells a call from a job. 0 means that it has no time limit.
-        const callTimeout = this.isCall(message) ? callTimeoutMs(this.#imq.options) : undefined;
+        const callTimeout = this.isCall(message) ? this.#callTimeout?.of(message) : undefined;
         const delayMs = readDelay(delay);
         /** @type {import('./packet.js').Envelope} */
         const envelope = { id, message, from: this.#imq.name };
@@ -62,7 +67,7 @@ class MessageBuilder {
     /** Whether a message is an rpc request from this queue's client. */
     isCall(/** @type {any} */ message) {
         return (
-            this.#isReplyQueue &&
+            this.#callTimeout !== undefined &&
             message?.from === this.#imq.name &&
             typeof message.method === 'string'
         );

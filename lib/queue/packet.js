@@ -22,7 +22,7 @@ const MAX_MESSAGE_BYTES = 512 * 1024 * 1024;
  * @property {unknown} message
  * @property {string} from - the sending queue's name
  * @property {number} [sentAt] - in Unix milliseconds. Only set on rpc requests with a deadline
- * @property {number} [timeout] - the request's `callTimeout`, in ms
+ * @property {number} [timeout] - how long the request's caller waits, in ms
  */
 
 /**

@@ -71,6 +71,7 @@ const NATIVE_LOG_CODES = /** @type {const} */ ([
 
 const LOG_CODES = /** @type {const} */ ([
     ...NATIVE_LOG_CODES,
+    'callTimeoutUnknown',
     'circuitClose',
     'circuitOpen',
     'clusterFailed',
