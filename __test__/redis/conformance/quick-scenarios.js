@@ -20,6 +20,7 @@ exports.QUICK_SCENARIOS = [
     'limits: memory follows the bytes that arrive, not the length that a peer claims',
     'core 3.6+: every packet format is read, and invalid packets are reported',
     'discoveryOnly leaves message delivery to core',
+    'readBatchSize: a backlog of small jobs is read that many at a time (default)',
 
     // Discovery and readiness
     'a broker that joins starts receiving messages',

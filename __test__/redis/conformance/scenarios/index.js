@@ -9,7 +9,6 @@
  * @property {Record<string, string>} [env] - environment variables
  * @property {number} [inFlight] - how many messages may be lost with a connection; none by default
  * @property {number} [settleTimeout] - how long to wait for each missing message at the end, in ms
- * @property {string} [beforeCore] - only run on core versions older than this
  * @property {boolean} [control] - false if there's no useful comparison with core's manager
  */
 
@@ -54,6 +53,7 @@ exports.SCENARIOS = {
     ...require('./processes.js'),
     ...require('./host-process.js'),
     ...require('./late-calls.js'),
+    ...require('./core-options.js'),
     ...require('./tls.js'),
     ...require('./security.js'),
     ...require('./other-cores.js'),
