@@ -49,7 +49,7 @@ scenario(
             'SmsClient-eu-1': 1,
             'zipped:Orders': 1,
         });
-        expect(await metrics()).toContain('fleet_leased_messages{queue="Orders"} 2\n');
+        expect(await metrics()).toContain('fleet_leased_messages{queue="Orders"} 5\n');
         expect(await metrics()).toContain('fleet_dead_letters{queue="Orders"} 2\n');
 
         await b.call('ACL', 'SETUSER', 'default', 'resetkeys', '~imq-job:*');

@@ -19,6 +19,8 @@ const { waitFor } = require('../../../harness/wait.js');
 const { runCli, scenarios } = require('../../support/cli.js');
 const { startFakeTcpServer } = require('../../support/fake-tcp-server.js');
 const { LoggedProcess } = require('../../support/logged-process.js');
+const { coreVersion } = require('../../../harness/imqueue.js');
+const { isOlder } = require('../../../lib/cli/commands/doctor/core.js');
 const { CORE_ACL } = require('../../redis/conformance/scenarios/helpers.js');
 const { readSource } = require('../../support/repository.js');
 const { skipIf } = require('../../support/skip-if.js');
@@ -155,6 +157,7 @@ const codes = ({ findings }) =>
 
 describe('on a server that allows everything the transport needs, doctor', () => {
     const BOTH = ['optionalCommand', 'stockCommand'];
+    const stockFrom = version => (isOlder(coreVersion, version) ? [] : ['stockCommand']);
 
     for (const [title, setup, warnings, unchecked] of [
         ['the documented ACL', { acl: DOCUMENTED_ACL }, [], /forbids TIME/],
@@ -162,10 +165,10 @@ describe('on a server that allows everything the transport needs, doctor', () =>
         ['no CLIENT or CONFIG', removed('CLIENT', 'CONFIG'), BOTH, /CONFIG GET.*CLIENT LIST/],
         ['no dangerous commands', without('-@dangerous'), BOTH, /INFO/],
         ['no SCRIPT', removed('SCRIPT', 'EVALSHA'), ['stockCommand']],
-        ['no EVAL', without('-eval'), ['optionalCommand']],
+        ['no EVAL', without('-eval'), ['optionalCommand', ...stockFrom('3.0.0')]],
         ['no PSUBSCRIBE, SET or SETNX', without('-psubscribe -set -setnx'), BOTH],
         ['no append-only file', { args: ['--appendonly', 'no'] }, ['noPersistence']],
-        ['no PING', removed('PING'), []],
+        ['no PING', removed('PING'), stockFrom('3.7.0')],
         ['no SCAN, LLEN or EXISTS', without('-scan -llen -exists'), BOTH, /SCAN/],
         [
             'no expiry events',
