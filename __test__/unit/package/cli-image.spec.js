@@ -12,7 +12,7 @@ it("the CLI's image has the docs that doctor links to", () => {
     const [stage] = /^FROM \S+ AS cli$.*?^ENTRYPOINT/ms.exec(
         readSource('deploy/docker/Dockerfile'),
     );
-    const advice = advise('unsignedBroker', { listens: true, port: 63_000 });
+    const advice = advise('unknownKey', { listens: true, port: 63_000 });
     const page = relative(ROOT, advice.slice(advice.lastIndexOf(': ') + 2));
     const [folder] = page.split(sep);
 

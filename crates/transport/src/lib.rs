@@ -31,8 +31,8 @@
 //! # Terms
 //!
 //! *Core* is `@imqueue/core`, and a *stock service* uses core without this package. *Core's ACL* is
-//! the minimum set of Redis permissions that core needs (docs/acl.md). A *drain* moves one broker's
-//! messages to the others.
+//! the one that @imqueue published for core 3.5, and the least that we need (docs/acl.md). A *drain*
+//! moves one broker's messages to the others.
 //!
 //! As in the docs, a *consumer* is a process that reads a queue, a *call* is an rpc call, and an
 //! *event* is a pub/sub message. Within a process, a *receiver* is either one queue's reader or one
