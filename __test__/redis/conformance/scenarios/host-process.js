@@ -259,25 +259,29 @@ exports["signals: a queue warns if it's still reading after SIGTERM"] = scenario
     { brokers: 1 },
 );
 
-const SENDS_NEAR_DESTROY = {
-    'just before': "messages.forEach(one => queue.send('Last', one)); queue.destroy();",
-    ...(imqueue.canSendAfterDestroy && { after: `await queue.destroy(); ${SEND_ALL}` }),
+exports['signals: SIGTERM flushes the last messages of a destroyed queue'] = {
+    brokers: 1,
+    control: false,
+    env: { IMQ_SHUTDOWN_TIMEOUT: '10000' },
+    async run(world, broker) {
+        const send = "messages.forEach(one => queue.send('Last', one));";
+        const [before, after] = imqueue.canSendAfterDestroy
+            ? ['await queue.destroy();', '']
+            : ['', 'queue.destroy();'];
+        const child = world.process(
+            `await queue.start(); await queue.send('Nobody', {}); await manager.flush(); ${before}
+            process.once('message', () => { ${send} ${after} ${KILL} }).send('ready');`,
+            { messages: times(10, () => world.message()) },
+        );
+
+        await once(child, 'message');
+        // Redis discards a paused write if its sender disconnects, so the process has to wait.
+        await broker.call('CLIENT', 'PAUSE', 300, 'WRITE');
+        child.send('go');
+        await once(child, 'exit');
+        await world.queue({ name: 'Last' });
+    },
 };
-
-for (const [when, sendAndDestroy] of Object.entries(SENDS_NEAR_DESTROY)) {
-    exports[`signals: SIGTERM flushes messages sent ${when} destroy()`] = {
-        control: false,
-        async run(world) {
-            const child = world.process(
-                `await queue.start(); await queue.send('Nobody', {}); ${sendAndDestroy} ${KILL}`,
-                { messages: times(10, () => world.message()) },
-            );
-
-            await once(child, 'exit');
-            await world.queue({ name: 'Last' });
-        },
-    };
-}
 
 exports[
     'signals: a second signal, sent later, cuts the shutdown short without counting as a failure'

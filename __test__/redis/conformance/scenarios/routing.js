@@ -3,9 +3,8 @@
 // Brokers that are announced and connected, but unhealthy.
 
 const { startSlowLink } = require('../../../support/slow-link.js');
-const { times } = require('../../../../harness/helpers.js');
 const imqueue = require('../../../../harness/imqueue.js');
-const { block } = require('../../../../harness/wait.js');
+const { block, sleep } = require('../../../../harness/wait.js');
 
 const statsOf = (world, { address }) => world.manager.stats?.().brokers[address] ?? {};
 const fill = broker => broker.call('CONFIG', 'SET', 'maxmemory', 1);
@@ -288,9 +287,18 @@ exports['messages sent around destroy() avoid a full broker'] = {
     async run(world, broker) {
         const queue = await world.queue();
 
+        await queue.stop();
+        await broker.call('CLIENT', 'PAUSE', 60_000, 'WRITE');
+        await world.expect('the paused broker holds a write', async () => {
+            world.send(queue);
+            return /flags=b .*cmd=lpush/.test(await broker.call('CLIENT', 'LIST'));
+        });
         await fill(broker);
-        // The broker refuses its share of these while the queue is closing.
-        await Promise.all([...times(10, () => world.send(queue)), world.destroy(queue)]);
+        // The broker refuses that write while the queue is closing.
+        await Promise.all([
+            world.destroy(queue),
+            sleep(100).then(() => broker.call('CLIENT', 'UNPAUSE')),
+        ]);
         world.checkMatch('the broker refuses some', await broker.call('INFO', 'errorstats'), /OOM/);
         if (imqueue.canSendAfterDestroy) {
             world.traffic(() => world.send(queue));

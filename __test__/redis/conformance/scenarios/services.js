@@ -266,7 +266,7 @@ exports['a subscription with two handlers survives a broker restart'] = {
 
 exports['a queue that keeps sending for 2 s after destroy() delivers all that it accepts'] = {
     settleTimeout: 7000,
-    async run(world) {
+    async run(world, broker) {
         const queue = await world.queue();
         const refused = [];
 
@@ -279,6 +279,10 @@ exports['a queue that keeps sending for 2 s after destroy() delivers all that it
             });
         });
         await world.flow(20);
+        await queue.stop();
+        // Leave some messages unconfirmed when the queue is destroyed.
+        await broker.call('CLIENT', 'PAUSE', 200, 'WRITE');
+        await world.flow(5);
         const sentBefore = world.sent;
 
         await world.destroy(queue);
