@@ -113,7 +113,7 @@ function startProcess(role, { within, ...settings }, directory) {
 /** Waits until at least `count` queues are reading from a broker. A default workload has two. */
 function waitForReaders(broker, count = 2, timeout = undefined) {
     const readers = async () =>
-        (await broker.call('CLIENT', 'LIST')).match(/:reader:.* cmd=(b?rpop|b?lmove)/g);
+        (await broker.call('CLIENT', 'LIST')).match(/:reader:.* cmd=(b?rpop|b?lmove|blmpop)/g);
     return waitFor(async () => (await readers())?.length >= count, timeout);
 }
 

@@ -156,7 +156,13 @@ class Queue {
         if (closed) {
             this.#trackClosing(closed);
         }
-        await withTimeout(timeoutMs, Promise.all(this.#closing));
+        if (!(await withTimeout(timeoutMs, Promise.all(this.#closing)))) {
+            const line =
+                `destroy() stopped waiting for the brokers of ${this.#imq.name} after ` +
+                `${timeoutMs} ms (IMQ_WRITE_FLUSH_TIMEOUT), so unconfirmed messages may be lost`;
+
+            this.#pool.logger.report('warn', 'destroyTimeout', line);
+        }
         this.#running.whenIdle().then(() => {
             if (!this.#handle.transport) {
                 this.#pool.shutdown.queues.delete(this);

@@ -77,6 +77,7 @@ const LOG_CODES = /** @type {const} */ ([
     'clusterFailed',
     'dbIgnored',
     'decodeFailed',
+    'destroyTimeout',
     'eventHandlerFailed',
     'finishedAfterDestroy',
     'handlerFailed',

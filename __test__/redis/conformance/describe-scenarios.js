@@ -16,7 +16,7 @@ const { SCENARIOS } = require('./scenarios/index.js');
 const TIMEOUT_MS = 120_000;
 const ALWAYS_RUNS_CONTROL = process.env.IMQ_CONTROL === 'always';
 
-/** Scenarios that also run as a Redis user with only the permissions that core needs. */
+/** Scenarios that also run as a Redis user with only core's ACL (docs/acl.md). */
 const UNDER_CORE_ACL = new RegExp(
     [
         '^stock peer: messages.*(plain|gzip|safeDelivery)',

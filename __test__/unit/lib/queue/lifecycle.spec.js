@@ -111,7 +111,7 @@ describe('destroy', () => {
         'gives up on %s after IMQ_WRITE_FLUSH_TIMEOUT, and closes in the background',
         async step => {
             process.env.IMQ_WRITE_FLUSH_TIMEOUT = '2000';
-            const { native, queue } = await startQueue();
+            const { logged, native, queue } = await startQueue();
 
             native.stall(step, 'shutDown');
             const destroying = queue.destroy();
@@ -120,6 +120,7 @@ describe('destroy', () => {
             expect(await isPending(destroying)).toBe(true);
             await advance(1);
             expect(await isPending(destroying)).toBe(false);
+            expect(logged('warn', 'destroyTimeout')).toHaveLength(1);
             expect(native.requests.shutDown).toMatchObject([{ limit: 1000 }]);
             await native.finish('shutDown');
             expect(native.close).toHaveBeenCalled();

@@ -51,6 +51,7 @@ async function checkHandshake({ address, endpoint }, { password, tls, username }
             callStats: new CallStats(),
             logger: /** @type {any} */ (logger),
             onCircuit() {},
+            onClosed() {},
             onFailed() {},
             readEnv: () => process.env,
             shutdown: new Shutdown(),

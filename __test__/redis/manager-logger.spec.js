@@ -2,8 +2,8 @@
 
 // Where a real process's log goes when its only broker is down.
 
-const { freePort } = require('../../support/ports.js');
-const { runScript } = require('../../support/run-node.js');
+const { freePort } = require('../support/ports.js');
+const { runScript } = require('../support/run-node.js');
 
 const LOST = /no broker accepted a message for imq:Other.*\[sendFailed\]/g;
 
