@@ -18,7 +18,7 @@ const MIN_SAMPLE_MS = 500;
 const FULL = 0.98;
 
 /** The commands that carry messages. Polling doesn't use them, so any errors aren't ours. */
-const DELIVERY = ['lpush', 'zadd', 'brpop', 'brpoplpush', 'blmove', 'lrange', 'publish'];
+const DELIVERY = ['lpush', 'zadd', 'brpop', 'blmpop', 'brpoplpush', 'blmove', 'lrange', 'publish'];
 const FAILURES_KEPT_MS = 5000;
 
 const DROPS = [

@@ -51,7 +51,10 @@ async function listClients({ execute }, prefix) {
     // Services still work if Redis won't let them name their connections, but then we can't
     // identify consumers. In that case, this throws so that they're reported as unknown rather than
     // absent.
-    if (!text.includes(':pid:') && / name= .* cmd=(b?rpop|b?lmove|lpush|zadd)\b/.test(text)) {
+    if (
+        !text.includes(':pid:') &&
+        / name= .* cmd=(b?rpop|blmpop|b?lmove|lpush|zadd)\b/.test(text)
+    ) {
         await execute('CLIENT SETNAME', '');
     }
     const lines = text.matchAll(
@@ -86,8 +89,8 @@ async function listClients({ execute }, prefix) {
         if (client?.channel === 'reader') {
             const consumer = {
                 idle: isBlocked ? 0 : Number(idle),
-                // A process can have a second manager without leases, whose readers use RPOP.
-                isAtLeastOnce: outboxOwners.has(client.owner) && !command?.endsWith('rpop'),
+                // A process can have a second manager without leases, whose readers just pop.
+                isAtLeastOnce: outboxOwners.has(client.owner) && !command?.endsWith('pop'),
                 // Our reader sends LLEN every second while waiting for a free slot.
                 isAtLimit: command === 'llen',
                 isBlocked,

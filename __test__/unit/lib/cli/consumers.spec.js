@@ -2,6 +2,28 @@
 
 const { execFileSync } = require('node:child_process');
 
+const { listClients } = require('../../../../lib/cli/fleet/consumers.js');
+
+describe.each(['brpop', 'blmpop'])('a reader that waits in %s', command => {
+    const line = (name, cmd) => `id=1 name=${name} age=1 idle=0 flags=b cmd=${cmd}\n`;
+
+    it('has no leases, even if its process has a manager with atLeastOnce', async () => {
+        const list =
+            line('imq:Mail:writer+outbox:pid:1:host:a', 'ping') +
+            line('imq:Work:reader:pid:1:host:a', command);
+        const { consumers } = await listClients({ execute: async () => list }, 'imq');
+
+        expect(consumers.get('imq:Work')).toMatchObject([{ isAtLeastOnce: false }]);
+    });
+
+    it("makes the consumers unknown if Redis won't let it have a name", async () => {
+        const execute = async name =>
+            name === 'CLIENT LIST' ? line('', command) : Promise.reject(new Error('NOPERM'));
+
+        await expect(listClients({ execute }, 'imq')).rejects.toThrow('NOPERM');
+    });
+});
+
 it('keeps the consumers of 50 brokers with 3,000 clients each in a 32 MB heap', () => {
     const script = `
         const { listClients } = require(process.argv[1]);
