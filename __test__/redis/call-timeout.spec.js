@@ -108,11 +108,15 @@ it.each([
         const { IMQClient, withCallTimeout = (ms, work) => work() } = ${load};
         const logger = { error: console.log, info() {}, log() {}, warn: console.log };
         const manager = new RustUDPClusterManager({ brokers: ['${broker.address}'] });
-        const client = new IMQClient({ callTimeout: 1000, clusterManagers: [manager], logger });
+        const options = { callTimeout: 1000, clusterManagers: [manager], logger };
+        const client = new IMQClient(options);
 
         await client.queue.start();
         await manager.ready();
-        await client.call();
+        // Only the first client has to wait for anything.
+        const second = new IMQClient(options);
+
+        await Promise.all([second.queue.start(), second.call()]);
         for (const ms of [5000, 200, 0]) {
             await withCallTimeout(ms, () => client.call());
         }

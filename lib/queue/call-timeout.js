@@ -17,7 +17,7 @@ let sharedTimeoutMs = 0;
 class CallTimeout {
     #logger;
     #options;
-    /** @type {(() => number | undefined) | undefined} */
+    /** @type {import('./rpc-scope.js').ScopedCallTimeout | undefined} */
     #scopedCallTimeout;
     /** Why we couldn't find that function. @type {string | undefined} */
     #problem;
@@ -36,8 +36,7 @@ class CallTimeout {
             sharedTimeoutMs = Math.max(sharedTimeoutMs, toMs(options.callTimeout, 0) || Infinity);
         }
         /** Resolves once we know whether we can see the client's scopes. */
-        this.ready = findScopedCallTimeout().then(
-            found => void (this.#scopedCallTimeout = found),
+        this.ready = findScopedCallTimeout(found => (this.#scopedCallTimeout = found)).catch(
             error => void (this.#problem = error.message),
         );
     }
@@ -67,7 +66,7 @@ class CallTimeout {
                 'callTimeoutUnknown',
                 `cannot reach a client's copy of @imqueue/rpc (${this.#problem}), so its calls ` +
                     'are never skipped, dropped or counted as timeouts, in case they use ' +
-                    'withCallTimeout(). Keep @imqueue/rpc out of your bundle',
+                    'withCallTimeout(). Mark @imqueue/rpc as external in your bundler or test runner',
             );
         }
     }

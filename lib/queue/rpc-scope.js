@@ -14,13 +14,23 @@ const util = require('node:util');
 /** Enough to get past core, and any wrappers around it. */
 const MAX_FRAMES = 50;
 
+/** @typedef {() => number | undefined} ScopedCallTimeout */
+
+/**
+ * What we've imported, by the URL of the client's script.
+ *
+ * @type {Map<string, ScopedCallTimeout>}
+ */
+const imported = new Map();
+
 /**
  * Call this while an rpc client is creating its queue.
  *
- * @returns {Promise<() => number | undefined>} that client's `scopedCallTimeout()`. Rejects if its
- *     copy of rpc is out of reach, as in a bundle
+ * @param {(found: ScopedCallTimeout) => void} onFound - gets that client's `scopedCallTimeout()`
+ *     right away, except for the first client of an ES module
+ * @returns {Promise<void>} rejects if its copy of rpc is out of reach, as in a bundle
  */
-async function findScopedCallTimeout() {
+async function findScopedCallTimeout(onFound) {
     const script = util
         .getCallSites(MAX_FRAMES, { sourceMap: false })
         .map(({ scriptName }) => scriptName)
@@ -39,11 +49,19 @@ async function findScopedCallTimeout() {
     if (!file.startsWith(dirname(entry) + sep) || !(isImported || load.cache[file])) {
         throw new Error(`it was not loaded from ${entry}`);
     }
-    const rpc = isImported
-        ? await import(/* webpackIgnore: true */ pathToFileURL(entry).href)
-        : load(entry);
+    if (!isImported) {
+        return onFound(scopeOf(load(entry)));
+    }
+    const found =
+        imported.get(script) ??
+        scopeOf(await import(/* webpackIgnore: true */ pathToFileURL(entry).href));
 
-    // rpc has had scopes since 3.13.
+    imported.set(script, found);
+    return onFound(found);
+}
+
+/** rpc has had scopes since 3.13. @type {(rpc: any) => ScopedCallTimeout} */
+function scopeOf(rpc) {
     return rpc.scopedCallTimeout ?? (() => undefined);
 }
 
