@@ -31,7 +31,7 @@ fn stock_lease_is_requeued_after_a_grace_period_if_it_expired_or_its_owner_is_go
         assert_eq!(fleet.started, []);
         fleet.run(3000);
         assert_eq!(fleet.started_packets(), ["expired"]);
-        fleet.run(7000);
+        fleet.run(4000);
         let mut started = fleet.started_packets();
         started.sort_unstable();
         assert_eq!(started, expected);
@@ -165,7 +165,7 @@ fn sweep_handles_20_000_connections_and_warns_if_there_are_too_many_to_list() {
         fleet.brokers[0].answer("CLIENT LIST", list.leak());
         fleet.brokers[0].push(&lease, &["orphaned"]);
         fleet.read(QUEUE, options(true));
-        fleet.run(13_000);
+        fleet.run(11_000);
         assert_eq!(fleet.started.len(), requeued);
         assert_eq!(fleet.logged(LogCode::SweepRejected), warnings);
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use imqueue_common::Level;
 use imqueue_redis::keys::{ClientName, printable, sweeper_key};
 use redis::{Cmd, ToRedisArgs};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use self::leases::{LEASE_GRACE, OwnerChecks};
 use crate::ReceiverKind;
@@ -54,6 +54,7 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
             sleep(IDLE_INTERVAL).await;
             continue;
         };
+        let started_at = Instant::now();
         if sweep.run_if_elected(&settings).await.is_none() {
             // Let another process take over.
             sweep.lock = None;
@@ -61,7 +62,7 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
             sweep.orphans.clear();
             sweep.ownerless.clear();
         }
-        sleep(settings.interval).await;
+        sleep_until(started_at + settings.interval).await;
     }
 }
 
