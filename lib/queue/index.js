@@ -47,6 +47,8 @@ let lastId = 0;
  */
 class Queue {
     #builder;
+    /** The last time that the handle closed, which includes its receivers. @type {unknown} */
+    #closed;
     /**
      * Receivers and handles that are still closing. `stop()` and `destroy()` wait for them.
      *
@@ -150,19 +152,12 @@ class Queue {
         this.#setState('destroyed');
         this.updateReader();
         this.#closeSubscriber();
-        const timeoutMs = destroyTimeoutMs();
-        const closed = this.#handle.close(this.#closing, timeoutMs);
+        const closed = this.#handle.close(this.#closing, destroyTimeoutMs());
 
         if (closed) {
-            this.#trackClosing(closed);
+            this.#closed = this.#trackClosing(closed);
         }
-        if (!(await withTimeout(timeoutMs, Promise.all(this.#closing)))) {
-            const line =
-                `destroy() stopped waiting for the brokers of ${this.#imq.name} after ` +
-                `${timeoutMs} ms (IMQ_WRITE_FLUSH_TIMEOUT), so unconfirmed messages may be lost`;
-
-            this.#pool.logger.report('warn', 'destroyTimeout', line);
-        }
+        await this.#closed;
         this.#running.whenIdle().then(() => {
             if (!this.#handle.transport) {
                 this.#pool.shutdown.queues.delete(this);

@@ -25,6 +25,9 @@ const DEFAULT_SHUTDOWN_TIMEOUT_MS = 1000;
 /** Core's default for IMQ_WRITE_FLUSH_TIMEOUT. */
 const DEFAULT_FLUSH_TIMEOUT_MS = 5000;
 
+/** Outlasts a round trip, so that `destroy()` doesn't give up on a healthy broker. */
+const MIN_DESTROY_TIMEOUT_MS = 300;
+
 /** The default `watcherCheckDelay`, as in the latest core. */
 const DEFAULT_SWEEP_INTERVAL_MS = 5000;
 
@@ -76,9 +79,9 @@ function readerSettings(options, managerSettings) {
     };
 }
 
-/** As in core, anything but a whole number above 1 means one message per read. */
+/** As in core, `safeDelivery` or anything but a whole number above 1 means one message per read. */
 function readBatchSize(/** @type {QueueOptions} */ options) {
-    const size = Number(options.readBatchSize);
+    const size = options.safeDelivery ? 1 : Number(options.readBatchSize);
 
     return Number.isSafeInteger(size) && size > 1 ? Math.min(size, MAX_READ_BATCH_SIZE) : 1;
 }
@@ -118,9 +121,11 @@ function flushTimeoutMs(timeout) {
     return Math.min(toMs(value, DEFAULT_FLUSH_TIMEOUT_MS), MAX_TIMER_MS);
 }
 
-/** How long `destroy()` waits for unconfirmed messages, or `undefined` to leave it to routing. */
+/** How long `destroy()` waits for the next confirmation, or `undefined` to leave it to routing. */
 function destroyTimeoutMs() {
-    return process.env.IMQ_WRITE_FLUSH_TIMEOUT ? flushTimeoutMs() : undefined;
+    return process.env.IMQ_WRITE_FLUSH_TIMEOUT
+        ? Math.max(flushTimeoutMs(), MIN_DESTROY_TIMEOUT_MS)
+        : undefined;
 }
 
 /**

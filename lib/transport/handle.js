@@ -5,6 +5,7 @@ const { now, sleep, withTimeout } = require('../util/time.js');
 
 /** @import { Transport } from './index.js' */
 /** @typedef {ReturnType<Transport['hold']>} Release */
+/** @typedef {{ openedAt: number, release: Release, transport: Transport }} Open */
 
 /**
  * How long a newly opened queue counts as available, so that core doesn't skip it while it's still
@@ -46,7 +47,7 @@ const OVERDUE_CLOSE_TIMEOUT_MS = 1000;
  * then holds the transport just for that operation.
  */
 class TransportHandle {
-    /** @type {{ openedAt: number, release: Release, transport: Transport } | undefined} */
+    /** @type {Open | undefined} */
     #open;
     #options;
     #pool;
@@ -91,7 +92,7 @@ class TransportHandle {
      * transport. The queue counts as closed immediately.
      *
      * @param {Iterable<Promise<unknown>>} closingReceivers
-     * @param {number} [timeoutMs] - how long to wait, in place of the transport's own limits
+     * @param {number} [timeoutMs] - IMQ_WRITE_FLUSH_TIMEOUT, in place of the transport's own limits
      * @returns {Promise<void> | undefined} `undefined` if the queue wasn't open
      */
     close(closingReceivers, timeoutMs) {
@@ -101,13 +102,38 @@ class TransportHandle {
             return undefined;
         }
         this.#open = undefined;
-        const flushed = Promise.all(closingReceivers).then(() =>
-            this.#flush(open.transport, timeoutMs),
-        );
+        const receiversClosed = Promise.all(closingReceivers);
 
-        return withTimeout(timeoutMs, flushed).then(result =>
-            open.release(result === undefined ? OVERDUE_CLOSE_TIMEOUT_MS : undefined),
-        );
+        return timeoutMs === undefined
+            ? receiversClosed.then(() => this.#flush(open.transport)).then(() => open.release())
+            : this.#closeWithin(timeoutMs, open, receiversClosed);
+    }
+
+    /**
+     * Gives up on the brokers once they've confirmed nothing for `timeoutMs`, and then leaves the
+     * transport to close in the background. A limit on the total would cut off a distant broker
+     * that core's would not, since we keep less in flight.
+     *
+     * @type {(timeoutMs: number, open: Open, receiversClosed: Promise<unknown[]>) => Promise<void>}
+     */
+    async #closeWithin(timeoutMs, { release, transport }, receiversClosed) {
+        const [areClosed, unconfirmed] = await Promise.all([
+            withTimeout(timeoutMs, receiversClosed),
+            this.#flush(transport, timeoutMs),
+        ]);
+
+        if (unconfirmed > 0) {
+            const line =
+                `destroy() stopped waiting for ${unconfirmed} of ${this.#options.imq.name}'s ` +
+                `messages after ${timeoutMs} ms (IMQ_WRITE_FLUSH_TIMEOUT), so they may be lost`;
+
+            this.#pool.logger.report('warn', 'destroyTimeout', line);
+        }
+        if (areClosed && unconfirmed === 0) {
+            await withTimeout(timeoutMs, release());
+        } else {
+            release(OVERDUE_CLOSE_TIMEOUT_MS);
+        }
     }
 
     /**

@@ -52,18 +52,18 @@ function sleep(ms, options) {
 }
 
 /**
- * Waits for a promise, for at most `ms` if that's given.
+ * Waits for a promise, for at most `ms`.
  *
  * @template T
- * @param {number | undefined} ms
+ * @param {number} ms
  * @param {PromiseLike<T>} promise
  * @returns {Promise<T | undefined>} `undefined` on timeout
  */
 function withTimeout(ms, promise) {
     return new Promise((resolve, reject) => {
-        const cancel = ms === undefined ? undefined : after(ms, () => resolve(undefined));
+        const cancel = after(ms, () => resolve(undefined));
         const settle = (/** @type {Function} */ resolveOrReject) => (/** @type {any} */ value) => {
-            cancel?.();
+            cancel();
             resolveOrReject(value);
         };
         promise.then(settle(resolve), settle(reject));

@@ -123,7 +123,7 @@ const REVIEWED = [
     },
     {
         verdict: 'honored',
-        note: 'Unlike in core, it also [applies with leases](concurrency.md#how-messages-are-read)',
+        note: 'It also [applies with `atLeastOnce`](concurrency.md#readbatchsize)',
         names: ['IMQOptions.readBatchSize'],
     },
     {

@@ -8,10 +8,11 @@ const { once } = require('node:events');
 const { sum, times } = require('../../../../harness/helpers.js');
 const imqueue = require('../../../../harness/imqueue.js');
 const { sleep } = require('../../../../harness/wait.js');
-const { MODES, createWorker } = require('./backlog-helpers.js');
-const { SAFE, leases, onAll, scenario } = require('./helpers.js');
+const { startSlowLink } = require('../../../support/slow-link.js');
+const { createWorker } = require('./backlog-helpers.js');
+const { SAFE, leases, onAll, scenario, useList } = require('./helpers.js');
 
-for (const [mode, { manager, options }] of Object.entries(MODES)) {
+for (const [mode, manager] of Object.entries({ default: {}, atLeastOnce: { atLeastOnce: true } })) {
     for (const [size, bytes] of Object.entries({ small: 1, large: 30_000 })) {
         exports[`readBatchSize: a backlog of ${size} jobs is read that many at a time (${mode})`] =
             scenario(
@@ -22,7 +23,7 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
                     let last = 0;
 
                     await broker.call('LPUSH', 'imq:Work', ...times(1000, packet));
-                    await createWorker(world, { ...options, readBatchSize: 50 }, job => {
+                    await createWorker(world, { readBatchSize: 50 }, job => {
                         world.checkEqual('the jobs start in order', job.number, ++last);
                         world.receive(job);
                         return finished.promise;
@@ -110,6 +111,45 @@ exports['IMQ_WRITE_FLUSH_TIMEOUT: destroy() waits out a pause that exceeds sendT
     },
 );
 
+exports['IMQ_WRITE_FLUSH_TIMEOUT: a destroy() that gives up warns, and flush() rejects'] = scenario(
+    async (world, broker) => {
+        const queue = await world.queue();
+
+        await world.send(queue);
+        await world.expectEqual('the broker works', () => world.lost, 0);
+        broker.freeze();
+        await Promise.all(times(20, () => queue.send('Unread', {})));
+        await world.destroy(queue);
+        world.checkMatch('the warning', world.warnings, /20 of Work's.*destroyTimeout/);
+        world.checkMatch(
+            'flush()',
+            await world.manager.flush().catch(String),
+            /20 of the messages/,
+        );
+        broker.resume();
+    },
+    { brokers: 1, env: { IMQ_WRITE_FLUSH_TIMEOUT: '500' } },
+);
+
+exports["IMQ_WRITE_FLUSH_TIMEOUT: destroy() doesn't cut off a distant broker that's confirming"] =
+    scenario(
+        async (world, broker) => {
+            const link = await startSlowLink(broker, { latency: 100 });
+            const manager = useList(world, [`127.0.0.1:${link.port}`]);
+            const queue = await world.queue({ name: 'Sender' });
+            const text = 'x'.repeat(50_000);
+
+            world.defer(link.close);
+            await manager.ready();
+            // This takes 40 round trips.
+            times(1600, () => queue.send('Work', { ...world.message(), text }).catch(() => {}));
+            await world.destroy(queue, 60_000);
+            world.checkEqual('the jobs are stored', await broker.call('LLEN', 'imq:Work'), 1600);
+            await world.queue({ clusterManagers: [world.manager] });
+        },
+        { brokers: 1, env: { IMQ_WRITE_FLUSH_TIMEOUT: '2000' } },
+    );
+
 exports['watcher: false never lists clients, and still recovers an expired lease'] = scenario(
     async (world, broker) => {
         const lease = (id, expiry, message) =>
@@ -142,7 +182,7 @@ if (imqueue.coreVersion.localeCompare('3.11', 'en', { numeric: true }) >= 0) {
             `stock peer: its jobs are requeued once it dies, not when it reconnects (${watcherPresence})`
         ] = scenario(
             async (world, broker) => {
-                const options = { ...SAFE, watcherCheckDelay: 1000, watcherPresence };
+                const options = { ...SAFE, watcherCheckDelay: 3000, watcherPresence };
                 const worker = world.process(
                     `await new core.RedisQueue('Work', {
                             ...${JSON.stringify({ ...options, host: broker.host, port: broker.port })},
@@ -159,7 +199,7 @@ if (imqueue.coreVersion.localeCompare('3.11', 'en', { numeric: true }) >= 0) {
                     30,
                 );
                 await world.queue(options);
-                // Each reconnect takes a second, and our sweep looks two seconds after its scan.
+                // A reconnect takes a second, so this makes the worker miss the next sweep.
                 for (let round = 0; round < 2; round += 1) {
                     await world.expectAbove('a sweep looks', sweeps, await sweeps());
                     await sleep(2500);

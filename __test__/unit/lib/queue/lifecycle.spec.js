@@ -107,34 +107,38 @@ describe('destroy', () => {
         expect(['exit', 'SIGTERM'].flatMap(name => process.listeners(name))).toEqual([]);
     });
 
-    it.each(['closeReceiver', 'closeSender'])(
-        'gives up on %s after IMQ_WRITE_FLUSH_TIMEOUT, and closes in the background',
-        async step => {
-            process.env.IMQ_WRITE_FLUSH_TIMEOUT = '2000';
-            const { logged, native, queue } = await startQueue();
+    it('gives up on its reader after IMQ_WRITE_FLUSH_TIMEOUT, and closes in the background', async () => {
+        process.env.IMQ_WRITE_FLUSH_TIMEOUT = '2000';
+        const { logged, native, queue } = await startQueue();
 
-            native.stall(step, 'shutDown');
-            const destroying = queue.destroy();
+        native.stall('closeReceiver', 'shutDown');
+        const destroying = queue.destroy();
 
-            await advance(1999);
-            expect(await isPending(destroying)).toBe(true);
-            await advance(1);
-            expect(await isPending(destroying)).toBe(false);
-            expect(logged('warn', 'destroyTimeout')).toHaveLength(1);
-            expect(native.requests.shutDown).toMatchObject([{ limit: 1000 }]);
-            await native.finish('shutDown');
-            expect(native.close).toHaveBeenCalled();
+        await advance(1999);
+        expect(await isPending(destroying)).toBe(true);
+        await advance(1);
+        expect(await isPending(destroying)).toBe(false);
+        expect(logged('warn', 'destroyTimeout')).toEqual([]);
+        expect(native.requests.shutDown).toMatchObject([{ limit: 1000 }]);
+        await native.finish('shutDown');
+        expect(native.close).toHaveBeenCalled();
+    });
+
+    it.each([
+        ['90000', 90_000],
+        ['0', 300],
+        ['', 0],
+    ])(
+        'with IMQ_WRITE_FLUSH_TIMEOUT=%s, gives its messages a grace of %i ms',
+        async (value, grace) => {
+            process.env.IMQ_WRITE_FLUSH_TIMEOUT = value;
+            const { native, queue } = await startQueue();
+
+            await queue.destroy();
+            expect(native.requests.closeSender).toMatchObject([{ grace }]);
+            expect(native.requests.shutDown).toMatchObject([{ limit: 5000 }]);
         },
     );
-
-    it('keeps its messages from timing out before IMQ_WRITE_FLUSH_TIMEOUT', async () => {
-        process.env.IMQ_WRITE_FLUSH_TIMEOUT = '90000';
-        const { native, queue } = await startQueue();
-
-        await queue.destroy();
-        expect(native.requests.closeSender).toMatchObject([{ grace: 90_000 }]);
-        expect(native.requests.shutDown).toMatchObject([{ limit: 5000 }]);
-    });
 
     it('flushes only its own messages, and leaves a shared transport open', async () => {
         const { createQueue, native, queue } = await startQueue();

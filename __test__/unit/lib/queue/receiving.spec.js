@@ -85,6 +85,12 @@ describe('read settings', () => {
             { checksAliveKeys: true },
         ],
         ['include readBatchSize', { readBatchSize: '64' }, {}, { readBatchSize: 64 }],
+        [
+            'ignore readBatchSize with safeDelivery, as core does',
+            { ...SAFE, readBatchSize: 64 },
+            {},
+            { leaseTtl: 300_000 },
+        ],
         ['limit readBatchSize', { readBatchSize: 2 ** 40 }, {}, { readBatchSize: 4096 }],
         ...[0, -5, 2.5, Infinity, 'many', null].map(readBatchSize => [
             `ignore a readBatchSize of ${readBatchSize}, as core does`,

@@ -339,6 +339,15 @@ impl Router {
         (waiting == 0 || self.balancer.discovered_at.is_some()).then_some(waiting)
     }
 
+    /// Counts the messages that [`close_sender`](Self::close_sender) is waiting for.
+    pub(crate) fn count_outstanding(&mut self, sender: u32, seq: u64) -> usize {
+        let is_match = |message: &&Rc<Message>| message.sender == sender && message.seq <= seq;
+        let kept = self.unverified_messages().chain(&self.parked.jobs);
+        let kept = kept.filter(is_match).count();
+        let unconfirmed = self.unconfirmed().flat_map(|batch| &batch.messages);
+        kept + unconfirmed.filter(is_match).count()
+    }
+
     /// Whether any matching message is still unconfirmed, parked or unverified.
     fn has_outstanding(&mut self, matches: impl Fn(&Message) -> bool) -> bool {
         let is_match = |message: &Rc<Message>| matches(message);

@@ -1,6 +1,7 @@
 //! Serves [`Request`]s: commands whose completion the user waits for.
 
 use std::cell::{Cell, RefCell};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use futures_util::future::join_all;
 use imqueue_common::Level;
 use imqueue_redis::keys::{delayed_key, is_reply_queue};
 use redis::Cmd;
+use tokio::select;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -112,10 +114,18 @@ async fn serve(
             }
         },
         Request::CloseSender(sender, grace) => {
-            flush(context, |router, now| {
-                router.close_sender(sender, seq, grace, now)
-            })
-            .await
+            let mut closed = pin!(flush(context, |router, now| router
+                .close_sender(sender, seq, grace, now)));
+            select! {
+                biased;
+                () = &mut closed => {}
+                count = stalled(context, sender, seq, grace), if !grace.is_zero() => {
+                    context.emit(Notification::Done(seq, Ok(count as u64)));
+                    // The sender counts as closing until its messages are settled.
+                    closed.await;
+                    return None;
+                }
+            }
         }
         Request::Publish(event) => {
             publish::publish(context, seq, event).await;
@@ -147,6 +157,20 @@ async fn serve(
 async fn flush(context: &Context, is_done: impl Fn(&mut Router, Time) -> bool) {
     while !context.route(&is_done) {
         sleep(FLUSH_INTERVAL).await;
+    }
+}
+
+/// Resolves once none of a sender's messages has been settled for `limit`, with how many are left.
+async fn stalled(context: &Context, sender: u32, seq: u64, limit: Duration) -> usize {
+    let (mut fewest, mut progress_at) = (usize::MAX, Instant::now());
+    loop {
+        let count = context.route(|router, _| router.count_outstanding(sender, seq));
+        if count < fewest {
+            (fewest, progress_at) = (count, Instant::now());
+        } else if progress_at.elapsed() >= limit {
+            return count;
+        }
+        sleep(context.settings.routing.tick_interval).await;
     }
 }
 

@@ -213,6 +213,26 @@ fn small_jobs_wait_for_a_full_broker_and_others_fail() {
 }
 
 #[test]
+fn closing_a_sender_with_a_grace_period_only_stops_waiting_once_nothing_is_confirmed() {
+    let mut fleet = Fleet::new(2, None);
+    fleet.run(100);
+    for broker in &fleet.brokers {
+        broker.set_frozen(true);
+    }
+    for packet in ["a", "b"] {
+        fleet.send(job(QUEUE, packet));
+        fleet.run(TICK);
+    }
+    let request = fleet.begin(Request::CloseSender(1, seconds(2)));
+    fleet.run(1500);
+    fleet.brokers[0].set_frozen(false);
+    fleet.run(1900);
+    assert_eq!(fleet.result(request), None);
+    fleet.run(300);
+    assert_eq!(fleet.result(request), Some(Ok(1)));
+}
+
+#[test]
 fn closing_a_sender_gives_up_on_its_parked_jobs_only() {
     let mut fleet = Fleet::new(1, OUTBOX);
     fleet.brokers[0].set_full(true);
