@@ -7,11 +7,14 @@ const { fileURLToPath, pathToFileURL } = require('node:url');
 
 const { redirect } = require('./redirect-imqueue.js');
 
+/** The unit tests stay on the checkout's core, whose worker thread loads its files by path. */
+const isCoreWorker = ({ parentURL }) => !parentURL || parentURL.endsWith('/UDPWorker.js');
+
 registerHooks({
     resolve(specifier, context, nextResolve) {
         const resolved = nextResolve(specifier, context);
 
-        if (!resolved.url.startsWith('file:')) {
+        if (isCoreWorker(context) || !resolved.url.startsWith('file:')) {
             return resolved;
         }
         const file = fileURLToPath(resolved.url);

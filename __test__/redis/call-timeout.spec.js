@@ -116,7 +116,8 @@ it.each([
         // Only the first client has to wait for anything.
         const second = new IMQClient(options);
 
-        await Promise.all([second.queue.start(), second.call()]);
+        // The first message opens its queue.
+        await Promise.all([second.queue.send('Other', {}), second.call()]);
         for (const ms of [5000, 200, 0]) {
             await withCallTimeout(ms, () => client.call());
         }
