@@ -19,6 +19,7 @@ mod at_least_once;
 mod balancer;
 mod broker_record;
 mod circuit;
+mod closing;
 mod config;
 mod events;
 mod failures;

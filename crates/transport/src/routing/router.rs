@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tracing::debug;
 
@@ -18,6 +17,7 @@ use super::at_least_once::parked::ParkedJobs;
 use super::at_least_once::unverified::{Search, UnverifiedMessage};
 use super::balancer::Balancer;
 use super::broker_record::{BrokerRecord, PendingRequest, RequestKind};
+use super::closing::Closing;
 use super::message::Batch;
 use super::{
     Action, Allowance, BrokerCounters, BrokerId, CircuitCause, CircuitState, ConnectionState,
@@ -34,20 +34,6 @@ pub(crate) struct RoutingStats {
     /// The number of requests awaiting a reply.
     pub(crate) pending: usize,
     pub(crate) counters: BrokerCounters,
-}
-
-/// A sender that's being destroyed.
-#[derive(Debug)]
-pub(super) struct Closing {
-    pub(super) since: Time,
-    /// How long the user wants to wait for its messages. No timeout fails them until then.
-    grace: Duration,
-}
-
-impl Closing {
-    pub(super) fn has_grace(&self, time: Time) -> bool {
-        time.saturating_sub(self.since) < self.grace
-    }
 }
 
 /// Decides where and when each message is written. After each call, the owner must take and execute
@@ -290,29 +276,6 @@ impl Router {
         self.balancer.monitor.previous_tick = now;
     }
 
-    /// Limits the wait for a destroyed sender's messages to `write_timeout`, unless a broker is only
-    /// paused, or the user has asked for a longer `grace`. Call this repeatedly until it returns
-    /// true, meaning that every message up to `seq` was confirmed or has failed.
-    pub(crate) fn close_sender(
-        &mut self,
-        sender: u32,
-        seq: u64,
-        grace: Duration,
-        now: Time,
-    ) -> bool {
-        let is_from_sender = |message: &Message| message.sender == sender && message.seq <= seq;
-        let is_busy = self.has_outstanding(is_from_sender);
-        if is_busy {
-            self.closing
-                .entry(sender)
-                .or_insert(Closing { since: now, grace });
-        } else {
-            self.closing.remove(&sender);
-            self.discard_calls(is_from_sender);
-        }
-        !is_busy
-    }
-
     /// Begins shutdown. Returns whether every message has either reached a broker or failed.
     pub(crate) fn shut_down(&mut self) -> bool {
         self.is_shutting_down = true;
@@ -339,17 +302,8 @@ impl Router {
         (waiting == 0 || self.balancer.discovered_at.is_some()).then_some(waiting)
     }
 
-    /// Counts the messages that [`close_sender`](Self::close_sender) is waiting for.
-    pub(crate) fn count_outstanding(&mut self, sender: u32, seq: u64) -> usize {
-        let is_match = |message: &&Rc<Message>| message.sender == sender && message.seq <= seq;
-        let kept = self.unverified_messages().chain(&self.parked.jobs);
-        let kept = kept.filter(is_match).count();
-        let unconfirmed = self.unconfirmed().flat_map(|batch| &batch.messages);
-        kept + unconfirmed.filter(is_match).count()
-    }
-
     /// Whether any matching message is still unconfirmed, parked or unverified.
-    fn has_outstanding(&mut self, matches: impl Fn(&Message) -> bool) -> bool {
+    pub(super) fn has_outstanding(&mut self, matches: impl Fn(&Message) -> bool) -> bool {
         let is_match = |message: &Rc<Message>| matches(message);
         self.unverified_messages()
             .chain(&self.parked.jobs)

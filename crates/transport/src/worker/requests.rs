@@ -114,8 +114,8 @@ async fn serve(
             }
         },
         Request::CloseSender(sender, grace) => {
-            let mut closed = pin!(flush(context, |router, now| router
-                .close_sender(sender, seq, grace, now)));
+            let close = |router: &mut Router, now| router.close_sender(sender, seq, grace, now);
+            let mut closed = pin!(flush(context, close));
             select! {
                 biased;
                 () = &mut closed => {}
