@@ -10,6 +10,8 @@ const { withFleet } = require('../support/cli.js');
 jest.setTimeout(120_000);
 
 const DEFAULT = { manager: {} };
+const BATCHED = { manager: {}, queue: { readBatchSize: 64 } };
+const LIMITED = { manager: { concurrency: 1000 } };
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 const RECOMMENDED = {
     manager: { concurrency: 100, atLeastOnce: true, skipLateCalls: true },
@@ -17,7 +19,8 @@ const RECOMMENDED = {
 };
 
 // The budgets allow for slow machines, where fewer acknowledgments share a round trip.
-// Sequential calls keep both queues busy, so each read also asks for a second message.
+// Sequential calls keep both queues busy, so each read also asks for a second message, or at core's
+// pace, for the queue's length.
 it.each([
     ['a sequential call', 1, DEFAULT, { commands: 6.5, roundTrips: 4.3 }],
     ['a sequential call with atLeastOnce', 1, AT_LEAST_ONCE, { commands: 12.5, roundTrips: 5.2 }],
@@ -27,7 +30,9 @@ it.each([
         RECOMMENDED,
         { commands: 14.2, roundTrips: 5.4 },
     ],
-    ['a concurrent call', 256, DEFAULT, { commands: 3, roundTrips: 0.5 }],
+    ["a concurrent call at core's pace", 256, DEFAULT, { commands: 5.8, roundTrips: 3.2 }],
+    ['a concurrent call with readBatchSize', 256, BATCHED, { commands: 3, roundTrips: 0.5 }],
+    ['a concurrent call with concurrency', 256, LIMITED, { commands: 3, roundTrips: 0.5 }],
     ['a concurrent call with atLeastOnce', 256, AT_LEAST_ONCE, { commands: 4.4, roundTrips: 0.5 }],
 ])('%s stays within its budget of commands and round trips', (_, inFlight, subject, budget) =>
     withFleet({ brokers: 3 }, async ({ brokers, keep }) => {

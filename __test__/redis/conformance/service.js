@@ -6,10 +6,10 @@ const { Calculator } = require('../../../harness/calculator.js');
 const { silentLogger } = require('../../../harness/helpers.js');
 const { createManager } = require('./world.js');
 
-const [kind, port] = process.argv.slice(2);
+const [kind, port, options] = process.argv.slice(2);
 const clusterManagers = [createManager(kind, { port: Number(port) })];
 
-new Calculator({ clusterManagers, logger: silentLogger })
+new Calculator({ ...JSON.parse(options), clusterManagers, logger: silentLogger })
     .start()
     .then(() => process.send('started'));
 process.on('disconnect', () => process.exit());

@@ -176,8 +176,9 @@ class World extends Checks {
     }
 
     /** Starts an rpc service in a child process. */
-    async serviceProcess() {
-        const child = fork(require.resolve('./service.js'), [this.kind, this.fleet.port]);
+    async serviceProcess(options = {}) {
+        const args = [this.kind, this.fleet.port, JSON.stringify(options)];
+        const child = fork(require.resolve('./service.js'), args);
         const exited = once(child, 'exit');
         const destroy = async () => child.kill('SIGTERM') && exited;
 

@@ -147,7 +147,8 @@ exports['busy process: gets its replies while publishing 300 events per turn'] =
 );
 
 exports['busy process: keeps up with 300 replies per turn'] = scenario(async world => {
-    await world.serviceProcess();
+    // Only the client is under test, so the service mustn't be what limits the rate.
+    await world.serviceProcess({ readBatchSize: 64 });
     const client = await world.client();
 
     await expectToKeepUp(world, () => times(300, () => world.call(client)));

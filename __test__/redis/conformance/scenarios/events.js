@@ -158,7 +158,8 @@ exports["events: a burst doesn't stall timers if handlers do their work after an
 exports["a burst of replies doesn't stall the event loop"] = scenario(async world => {
     const work = slowCallback(world);
 
-    await world.serviceProcess();
+    // The replies only come in a burst if the service reads the calls in batches.
+    await world.serviceProcess({ readBatchSize: 64 });
     const client = await world.client();
 
     await Promise.all(times(3000, () => world.call(client).then(work)));

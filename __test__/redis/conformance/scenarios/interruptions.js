@@ -10,15 +10,17 @@ const { keys, onAll, scenario, useList } = require('./helpers.js');
 
 const RESETS = 5;
 
-/** Each kind of batched read: its queue, its packets, and the manager's options. */
+const CALL = { from: 'Caller-1:client', method: 'run' };
+
+/** Each kind of batched read: its queue, its packets, and the settings that allow its batches. */
 const BATCHES = {
-    calls: ['Work', { from: 'Caller-1:client', method: 'run' }],
-    'large calls': ['Work', { from: 'Caller-1:client', method: 'run', text: 'x'.repeat(2000) }],
-    replies: ['Caller-1:client', {}],
-    'jobs with concurrency': ['Work', {}, { concurrency: 100 }],
+    calls: ['Work', CALL, { options: { readBatchSize: 64 } }],
+    'large calls': ['Work', { ...CALL, text: 'x'.repeat(2000) }, { manager: { concurrency: 100 } }],
+    replies: ['Caller-1:client', {}, {}],
+    'jobs with concurrency': ['Work', {}, { manager: { concurrency: 100 } }],
 };
 
-for (const [kind, [name, fields, manager]] of Object.entries(BATCHES)) {
+for (const [kind, [name, fields, { manager, options }]] of Object.entries(BATCHES)) {
     for (const isFull of [false, true]) {
         exports[`resets: a batch of ${kind} survives its connection (full: ${isFull})`] = {
             brokers: 0,
@@ -38,7 +40,7 @@ for (const [kind, [name, fields, manager]] of Object.entries(BATCHES)) {
                 proxy.latency = 20;
                 await broker.call('LPUSH', `imq:${name}`, ...times(5000, packet));
                 await broker.call('CONFIG', 'SET', 'maxmemory', Number(isFull));
-                await world.createQueue(name).start();
+                await world.createQueue(name, options).start();
                 for (let count = 1; count <= RESETS; count += 1) {
                     await world.expectBelow('batches flow', () => world.lost, 5000 - 600 * count);
                     proxy.reset('');

@@ -1,8 +1,8 @@
 'use strict';
 
 // A consumer that meets a backlog. Core's one message per round trip protects its services, so
-// without `concurrency`, we must too. Calls are batched until 64 of them are running. See
-// unreturned-work.js for jobs, and busy-process.js for the pace of a busy event loop.
+// without `concurrency`, we must too. With leases, calls are batched until 64 of them are running.
+// See unreturned-work.js for jobs, and busy-process.js for the pace of a busy event loop.
 
 const { once } = require('node:events');
 const { createInterface } = require('node:readline');
@@ -21,7 +21,7 @@ const {
 } = require('./backlog-helpers.js');
 const { scenario } = require('./helpers.js');
 
-/** The most messages in one read, and the number of running handlers at which batching stops. */
+/** The most calls in one leased read, and the number of running handlers at which that stops. */
 const BATCH = 64;
 
 /** For handlers that send messages of their own, which `world.settle()` would take for a stall. */
@@ -33,6 +33,9 @@ function compute(ms) {
 }
 
 for (const [mode, { manager, options }] of Object.entries(MODES)) {
+    /** How many handlers can be running before calls drop to core's pace. */
+    const limit = mode === 'default' ? 0 : BATCH;
+
     exports[`pace: a backlog doesn't exhaust a database pool (${mode})`] = {
         brokers: 0,
         manager,
@@ -81,7 +84,7 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
         async run(world, ...brokers) {
             const COUNT = 300;
             const finishers = [];
-            const lastTurns = [];
+            const lastTurns = brokers.map(() => -1);
             let turn = 0;
             let immediate;
 
@@ -98,7 +101,7 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
                 const broker = Math.floor((call.number - 1) / COUNT);
 
                 // Each broker can still deliver the batch that it was reading at the limit.
-                if (finishers.length >= BATCH && (call.number - 1) % COUNT >= 2 * BATCH) {
+                if (finishers.length >= limit && (call.number - 1) % COUNT >= 2 * limit) {
                     world.checkAbove('the turn of each start', turn, lastTurns[broker]);
                 }
                 lastTurns[broker] = turn;
@@ -127,8 +130,8 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
                 world.receive(call);
             }).start();
             await world.settle(10_000);
-            // A batch from each broker, and then at most two messages in each of ten round trips.
-            world.checkAtMost('handlers running at once', peak, 2 * (BATCH + 2 * 10));
+            // Any batch from each broker, and then at most two messages in each of ten round trips.
+            world.checkAtMost('handlers running at once', peak, 2 * (limit + 2 * 10));
         },
     };
 
@@ -177,10 +180,10 @@ exports['pace: jobs that each wait for a second job on their own queue all finis
 };
 
 /**
- * Starts a worker in a child process. Each job awaits the expression `work`, which can use the number
- * of jobs `started`, and counts as received once it has finished.
+ * Starts a worker in a child process. Each handler awaits the expression `work`, which can use the
+ * message's `number` and how many have `started`. A message counts as received once it has finished.
  */
-function startDoomedWorker(world, work, manager) {
+function startDoomedWorker(world, work, settings) {
     const child = world.process(
         `const { setTimeout: sleep } = require('node:timers/promises');
         let started = 0;
@@ -190,40 +193,80 @@ function startDoomedWorker(world, work, manager) {
             require('node:fs').writeSync(1, number + '\\n');
         });
         await queue.start();`,
-        { kind: world.kind, manager, name: 'Work' },
+        { ...settings, kind: world.kind, name: 'Work' },
     );
 
     createInterface(child.stdout).on('line', line => world.receive({ number: Number(line) }));
     return child;
 }
 
-exports['pace: a killed consumer loses at most a batch of calls per broker more than with core'] = {
+const KILL = `process.kill(process.pid, 'SIGKILL')`;
+
+async function takeTheRest(world) {
+    await world.queue();
+    await world.expectEqual('a successor takes the rest', () => backlog(world), 0);
+}
+
+/** What each call does, and how many calls a kill may lose per broker. */
+const KILLED_CALLS = {
+    'quick calls': ['undefined', 2],
+    // A call takes four round trips, so those that are running are lost too.
+    '20 ms calls': ['sleep(20)', 6],
+};
+
+for (const [calls, [work, allowed]] of Object.entries(KILLED_CALLS)) {
+    exports[`pace: three SIGKILLs in a backlog of ${calls} lose about as many as with core`] = {
+        brokers: 0,
+        inFlight: 3 * 3 * allowed,
+        settleTimeout: 1000,
+        async run(world) {
+            await distantBacklog(world, 3, 600, 'calls');
+            for (let kills = 0; kills < 3; kills += 1) {
+                await once(startDoomedWorker(world, `started < 400 ? ${work} : ${KILL}`), 'close');
+            }
+            await takeTheRest(world);
+        },
+    };
+}
+
+exports['pace: a SIGKILL in a queue with calls and then jobs loses at most two messages'] = {
     brokers: 0,
-    // The comparison with the control allows for half of this.
-    inFlight: 2 * 3 * BATCH,
+    inFlight: 2,
     settleTimeout: 1000,
     async run(world) {
-        await distantBacklog(world, 3, 1000, 'calls');
-        const work = `started < 1500 ? sleep(100) : process.kill(process.pid, 'SIGKILL')`;
+        const CALLS = 200;
 
-        await once(startDoomedWorker(world, work), 'close');
-        await world.queue();
-        await world.expectEqual('a successor takes the rest', () => backlog(world), 0);
+        await distantBacklog(world, 1, CALLS, 'calls');
+        await world.push(world.fleet.brokers[0], 200);
+        // The first job kills the worker. A batch that was read for the calls would hold more jobs.
+        await once(startDoomedWorker(world, `number > ${CALLS} && ${KILL}`), 'close');
+        await takeTheRest(world);
     },
 };
+
+exports['pace: with readBatchSize, a SIGKILL loses at most two batches of calls per broker'] =
+    scenario(
+        async world => {
+            const options = { readBatchSize: 10 };
+
+            await distantBacklog(world, 3, 400, 'calls');
+            await once(startDoomedWorker(world, `started > 600 && ${KILL}`, { options }), 'close');
+            await takeTheRest(world);
+        },
+        { brokers: 0, inFlight: 3 * 2 * 10, settleTimeout: 1000 },
+    );
 
 exports['pace: a killed consumer loses no more messages than its concurrency'] = scenario(
     async (world, ...brokers) => {
         await Promise.all(brokers.map(broker => world.push(broker, 1000)));
         const work = 'started <= 500 ? sleep(1) : new Promise(() => {})';
-        const child = startDoomedWorker(world, work, { concurrency: 10 });
+        const child = startDoomedWorker(world, work, { manager: { concurrency: 10 } });
 
         await world.expectEqual('500 jobs finish', () => world.lost, 2500);
         await world.expectEqual('the worker holds 10', () => backlog(world), 2490);
         child.kill('SIGKILL');
         await once(child, 'close');
-        await world.queue();
-        await world.expectEqual('a successor takes the rest', () => backlog(world), 0);
+        await takeTheRest(world);
     },
     { brokers: 3, inFlight: 10, settleTimeout: 1000 },
 );

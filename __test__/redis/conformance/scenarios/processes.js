@@ -83,20 +83,25 @@ exports['SIGTERM is left to the application if it has its own listener'] = {
     },
 };
 
-exports['a rolling restart with SIGTERM loses no calls'] = {
-    async run(world) {
-        let service = await world.serviceProcess();
-        const client = await world.client();
+for (const [suffix, options] of [
+    ['', {}],
+    [', with readBatchSize', { readBatchSize: 64 }],
+]) {
+    exports[`a rolling restart with SIGTERM loses no calls${suffix}`] = {
+        async run(world) {
+            let service = await world.serviceProcess(options);
+            const client = await world.client();
 
-        world.traffic(() => times(5, () => world.call(client)));
-        for (let round = 0; round < 4; round += 1) {
-            const next = await world.serviceProcess();
+            world.traffic(() => times(5, () => world.call(client)));
+            for (let round = 0; round < 4; round += 1) {
+                const next = await world.serviceProcess(options);
 
-            await world.destroy(service);
-            service = next;
-        }
-    },
-};
+                await world.destroy(service);
+                service = next;
+            }
+        },
+    };
+}
 
 exports['messages sent by a worker thread survive terminate()'] = {
     control: false,

@@ -41,31 +41,44 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
     }
 }
 
-exports['pace: jobs among calls start one per turn, and calls are batched again afterward'] = {
-    brokers: 1,
-    control: false,
-    async run(world, broker) {
-        const turns = { calls: [], jobs: [] };
-        let [immediate, last, turn] = [undefined, 0, 0];
+for (const [mode, { manager, options }] of Object.entries(MODES)) {
+    exports[
+        `pace: jobs among calls start one per turn, and only leased calls are batched (${mode})`
+    ] = {
+        brokers: 1,
+        control: false,
+        manager,
+        async run(world, broker) {
+            const turns = { calls: [], jobs: [] };
+            let [immediate, last, turn] = [undefined, 0, 0];
 
-        (function nextTurn() {
-            turn += 1;
-            immediate = setImmediate(nextTurn);
-        })();
-        await pushCalls(world, broker, 200);
-        await world.push(broker, 100);
-        await pushCalls(world, broker, 1000);
-        await createWorker(world, {}, message => {
-            turns[message.from ? 'calls' : 'jobs'].push(turn);
-            world.checkEqual('messages start in order', message.number, ++last);
-            world.receive(message);
-        }).start();
-        await world.settle(10_000);
-        clearImmediate(immediate);
-        world.checkEqual('each job has its own turn', new Set(turns.jobs).size, 100);
-        world.checkBelow('the last calls share turns', new Set(turns.calls.slice(-500)).size, 250);
-    },
-};
+            (function nextTurn() {
+                turn += 1;
+                immediate = setImmediate(nextTurn);
+            })();
+            await pushCalls(world, broker, 200);
+            await world.push(broker, 100);
+            await pushCalls(world, broker, 1000);
+            await createWorker(world, options, message => {
+                turns[message.from ? 'calls' : 'jobs'].push(turn);
+                world.checkEqual('messages start in order', message.number, ++last);
+                world.receive(message);
+            }).start();
+            await world.settle(10_000);
+            clearImmediate(immediate);
+            world.checkEqual('each job has its own turn', new Set(turns.jobs).size, 100);
+            if (mode === 'default') {
+                world.checkEqual('each call has its own turn', new Set(turns.calls).size, 1200);
+            } else {
+                world.checkBelow(
+                    'the last calls share turns',
+                    new Set(turns.calls.slice(-500)).size,
+                    250,
+                );
+            }
+        },
+    };
+}
 
 /** The signal, the listener that's interrupted by it, and how many jobs each broker may lose. */
 const DEATHS = [
