@@ -31,9 +31,10 @@ const SAFE_DELIVERY = { safeDelivery: true, safeDeliveryTtl: 300_000 };
 
 const [CORE, SAFE_CORE] = ['core alone', 'core with safeDelivery'];
 const [NATS, JETSTREAM] = ['NATS', 'JetStream'];
-const [OURS, AT_LEAST_ONCE] = ['this package', 'with atLeastOnce'];
+const [OURS, AT_LEAST_ONCE] = ['this package, no options', 'with atLeastOnce'];
 /** The settings from docs/production.md. */
 const PRODUCTION = 'production settings';
+/** Reads calls in batches without leases. With no options, they're read at core's pace. */
 const HIGH_CONCURRENCY = 'with concurrency: 1000';
 
 const SUBJECTS = {
@@ -96,13 +97,14 @@ const ROWS = [
 
 /** The load, the figure, the subject, the subject to divide by, and the target. */
 const TARGETS = [
-    [BUSY, 'rate', OURS, CORE, { min: 5 }],
-    [BUSY, 'rate', OURS, NATS, { min: 1 }],
+    [BUSY, 'rate', OURS, CORE, { min: 0.9 }],
+    [BUSY, 'rate', HIGH_CONCURRENCY, CORE, { min: 5 }],
+    [BUSY, 'rate', HIGH_CONCURRENCY, NATS, { min: 1 }],
     [BUSY, 'rate', AT_LEAST_ONCE, SAFE_CORE, { min: 3.5 }],
     [STEADY, 'cpu', AT_LEAST_ONCE, SAFE_CORE, { max: 1.1 }],
     [QUIET, 'commands', OURS, undefined, { max: 5 }],
     [QUIET, 'commands', AT_LEAST_ONCE, undefined, { max: 10 }],
-    ['16 in flight', 'rate', OURS, NATS, { min: 0.8 }],
+    ['16 in flight', 'rate', HIGH_CONCURRENCY, NATS, { min: 0.8 }],
     ['1 in flight', 'latency', OURS, CORE, { max: 1.2 }],
 ];
 

@@ -2,7 +2,7 @@
 
 const { runNode, runScript } = require('../support/run-node.js');
 
-/** The demo takes about 45 seconds, or twice that while other tests use the CPU. */
+/** The demo takes about 50 seconds, or twice that while other tests use the CPU. */
 const timeout = 180_000;
 jest.setTimeout(timeout);
 
@@ -11,7 +11,12 @@ describe('npm run demo', () => {
         const { code, stderr, stdout } = await runNode(['scripts/demo'], { timeout });
 
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
-        expect(stdout).toMatch(/[\d,]+ {2}@imqueue\/core alone\n +[\d,]+ {2}with this package/);
+        expect(stdout).toMatch(
+            /no options.*\n +[\d,]+ {2}@imqueue\/core alone\n +[\d,]+ {2}with this package/,
+        );
+        expect(stdout).toMatch(
+            /readBatchSize.*\n +([\d,]+|-) {2}@imqueue\/core alone.*\n +[\d,]+ {2}with this package/,
+        );
         expect(stdout).toMatch(/A \d+ +B - +C \d+ +D \d+\n\nCalls answered: \d{4}/);
         expect(stdout).toContain('Calls failed for another reason: 0\n');
         expect(stdout).toMatch(/took over [1-9]\d* calls. Answered: (\d+) of \1\n/);

@@ -8,6 +8,7 @@
 const { parseArgs } = require('node:util');
 
 const { useOwnTmpdir } = require('../../harness/own-tmpdir.js');
+const { isOlder } = require('../../lib/cli/commands/doctor/core.js');
 const ensureRedis = require('../../lib/testing/ensure-redis.js');
 const { startFleet } = require('../../lib/testing/index.js');
 const { startEcho } = require('../../harness/echo.js');
@@ -16,24 +17,40 @@ const { startWorkload, waitForReaders } = require('../../harness/index.js');
 const { mustFinish } = require('../../harness/must-finish.js');
 const { Timeline } = require('./timeline.js');
 
+/** The first core that has `readBatchSize`. Our transport honors it with any core. */
+const FIRST_BATCHING_CORE = '3.11.0';
+
+async function printSpeed(name, subject) {
+    const fleet = await startFleet({ brokers: 3 });
+    const echo = await startEcho(fleet.brokers, subject);
+
+    // The first run warms up the JIT.
+    await echo.run({ inFlight: 256, ms: 1000 });
+    const { rate } = await echo.run({ inFlight: 256, ms: 1500 });
+
+    console.log(`${Math.round(rate).toLocaleString('en').padStart(9)}  ${name}`);
+    await echo.close();
+    await fleet.stop();
+}
+
 async function compareSpeed() {
-    console.log('Calls per second to an rpc service, with three brokers and 256 calls in flight:');
-    for (const [name, manager] of [['@imqueue/core alone'], ['with this package', {}]]) {
-        const fleet = await startFleet({ brokers: 3 });
-        const echo = await startEcho(fleet.brokers, { manager });
+    const [core, ours] = ['@imqueue/core alone', 'with this package'];
+    const queue = { readBatchSize: 64 };
 
-        // The first run warms up the JIT.
-        await echo.run({ inFlight: 256, ms: 1000 });
-        const { rate } = await echo.run({ inFlight: 256, ms: 1500 });
-
-        console.log(`${Math.round(rate).toLocaleString('en').padStart(9)}  ${name}`);
-        await echo.close();
-        await fleet.stop();
+    console.log('Calls per second to an rpc service, with three brokers and 256 calls in flight.');
+    console.log('With no options, both read one call at a time:');
+    await printSpeed(core, {});
+    await printSpeed(ours, { manager: {} });
+    console.log('With `readBatchSize: 64`:');
+    if (isOlder(coreVersion, FIRST_BATCHING_CORE)) {
+        console.log(
+            `${'-'.padStart(9)}  ${core}: it needs ${FIRST_BATCHING_CORE}, and this is ${coreVersion}`,
+        );
+    } else {
+        await printSpeed(core, { queue });
     }
-    console.log(
-        `Core ${coreVersion} read one message at a time here. From 3.11 on, its ` +
-            '`readBatchSize` option makes it much faster. See docs/benchmarks.md.\n',
-    );
+    await printSpeed(ours, { manager: {}, queue });
+    console.log('See docs/benchmarks.md.\n');
 }
 
 /** Resolves to true if every call was answered. */
