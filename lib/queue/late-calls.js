@@ -64,6 +64,12 @@ class LateCalls {
      * @type {Map<string, { first: number, last: number }>}
      */
     #runs = new Map();
+    #lastSkipAt = -Infinity;
+
+    /** Whether a request has been skipped so recently that the backlog is probably still late. */
+    isSkipping(/** @type {number} */ time) {
+        return time - this.#lastSkipAt < CATCH_UP_MS;
+    }
 
     /**
      * @param {unknown} timeout - the packet's timeout. Ignored unless it's a positive number
@@ -90,6 +96,9 @@ class LateCalls {
         const isOverloaded = (isStillBehind ? time : run.last) - run.first >= CATCH_UP_MS;
         const isLate = waitedMs > (isOverloaded ? timeout / 2 : timeout);
 
+        if (isLate) {
+            this.#lastSkipAt = time;
+        }
         if (isLate || isStillBehind) {
             this.#remember(key, { first: run.first, last: time });
         } else if (!isOngoing || (!isOverloaded && waitedMs <= timeout / 2)) {

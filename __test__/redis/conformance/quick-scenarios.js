@@ -73,6 +73,7 @@ exports.QUICK_SCENARIOS = [
     'handlerTimeout: a hung handler loses its slot and its lease',
     'concurrency 2: the backlog waits in Redis (safeDelivery: true)',
     'pace: a backlog only starts a limited number of handlers at once (default)',
+    'pace: a backlog only starts a limited number of handlers at once (atLeastOnce)',
     "pace: a listener that doesn't return its work doesn't flood a pool (default)",
     'resets: a batch of calls survives its connection (full: false)',
     'kills: 500 awaited jobs with 0 bytes of text survive their sender (atLeastOnce: false)',

@@ -161,15 +161,26 @@ describe('handlers', () => {
     });
 
     it.each([
-        ['end their batch at the first job', {}, 2, true],
+        ['end their batch at the first call without leases', {}, 1, true],
         ['end their batch at the first job with atLeastOnce', { atLeastOnce: true }, 2, true],
         ['run the whole batch with concurrency', { concurrency: 5 }, 3, false],
-    ])('%s', async (_, managerOptions, count, hasPacedJob) => {
+    ])('%s', async (_, managerOptions, count, hasPacedMessage) => {
         const { handler, native } = await startQueue({}, managerOptions);
 
         await native.deliver([aPacket(), aPacket({ message: 'job' }), aPacket()]);
         expect(handler).toHaveBeenCalledTimes(count);
-        expect(native.dispatched.mock.calls).toEqual([[expect.any(Number), 0, hasPacedJob]]);
+        expect(native.dispatched.mock.calls).toEqual([[expect.any(Number), 0, hasPacedMessage]]);
+    });
+
+    it('leave calls unpaced for as long as skipLateCalls keeps skipping some', async () => {
+        const { native } = await startQueue({}, { skipLateCalls: true });
+
+        await native.deliver([aPacket({ sentAt: Date.now() - 200, timeout: 100 })]);
+        for (const ms of [900, 200]) {
+            await advance(ms);
+            await native.deliver([aPacket()]);
+        }
+        expect(native.dispatched.mock.calls.map(call => call[2])).toEqual([false, false, true]);
     });
 
     it('run up to readBatchSize of a batch that has a job, and still pace the queue', async () => {
@@ -261,7 +272,7 @@ describe('handlers', () => {
     });
 
     it('add their run time and queue time to the stats', async () => {
-        const { handler, manager, native } = await startQueue();
+        const { handler, manager, native } = await startQueue({ readBatchSize: 2 });
         const finish = keepRunning(handler);
 
         await advance(1000);

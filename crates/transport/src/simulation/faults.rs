@@ -40,6 +40,9 @@ const DETECTION_TIME: Duration = ms(1500);
 /// The Redis `timeout` setting, after which Redis closes a suspended client's connections.
 const IDLE_TIMEOUT: Duration = seconds(15);
 
+/// How much faster than the traffic the services work off a backlog at core's pace.
+const CATCH_UP_SPEED: u32 = 5;
+
 const UNSENT_TIME: Duration = ms(500);
 /// How long pop replies are in transit before a power loss, like large messages on a slow link.
 const TRANSIT_TIME: Duration = ms(150);

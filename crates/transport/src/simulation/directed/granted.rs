@@ -14,7 +14,7 @@ fn granting(read_batch_size: usize, has_leases: bool) -> QueueOptions {
 fn idle_worker(options: QueueOptions) -> Fleet {
     let mut fleet = Fleet::with(1, RoutingConfig::default(), 100_000);
     fleet.report(address(0), Membership::Up);
-    fleet.has_paced_jobs = true;
+    fleet.has_paced_messages = true;
     fleet.read(QUEUE, options);
     fleet.run(3000);
     fleet
@@ -42,7 +42,7 @@ fn jobs_are_read_that_many_at_a_time_however_many_are_running() {
 #[test]
 fn calls_keep_their_larger_batches_until_64_are_running() {
     let mut fleet = idle_worker(granting(4, true));
-    fleet.has_paced_jobs = false;
+    fleet.has_paced_messages = false;
     let sizes = read_burst(&mut fleet, QUEUE, &["a"; 80]);
     assert_eq!(sizes, [1, 4, 8, 16, 32, 4, 4, 4, 4, 3]);
 }
