@@ -79,3 +79,44 @@ test("stats() doesn't hold native memory", async () => {
 
     expect(rss - heapTotal).toBeLessThan(40);
 });
+
+test.each([
+    ['jobs', "queue.send('Work', data, 0, () => {})"],
+    ['events', "queue.publish(data, 'News')"],
+    ['calls', "queue.send('Work', { ...data, from: 'Sender', method: 'run' }, 0, () => {})"],
+])('%s that outgrow a small heap during an outage are refused', async (_, send) => {
+    const [broker] = fleet.brokers;
+    // Without a limit, or with a second copy of each on the heap, these would crash the process.
+    const script = `
+        const { RustUDPClusterManager } = require('./index.js');
+        const { silentLogger: logger } = require('./harness/helpers.js');
+        const { core } = require('./harness/imqueue.js');
+        const manager = new RustUDPClusterManager({
+            brokers: ['${broker.address}'],
+            logger,
+            routing: { sendTimeout: 1000 },
+        });
+        const queue = new core.ClusteredRedisQueue('Sender', { clusterManagers: [manager], logger });
+        let sent = 0;
+
+        queue.start().then(() => manager.ready()).then(() => {
+            process.kill(${broker.pid}, 'SIGSTOP');
+            setInterval(() => {
+                const data = { text: Buffer.alloc(500_000, sent).toString('hex') };
+                const { events, messages } = manager.stats().failures;
+
+                if (events + messages > 0 || ++sent > 300) {
+                    console.log(sent);
+                    process.kill(process.pid, 'SIGKILL');
+                }
+                ${send}.catch(() => {});
+            }, 20);
+        });`;
+    const flags = ['--max-old-space-size=150', '--max-semi-space-size=4'];
+    const result = await runNode([...flags, '--eval', script], { timeout: TIMEOUT_MS });
+
+    process.kill(broker.pid, 'SIGCONT');
+    expect(result).toEqual({ ...result, signal: 'SIGKILL' });
+    expect(Number(result.stdout)).toBeGreaterThan(80);
+    expect(Number(result.stdout)).toBeLessThan(160);
+});

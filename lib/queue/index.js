@@ -197,10 +197,8 @@ class Queue {
         }
         const accepted = this.#submit(outgoing, errorHandler);
 
-        if (accepted) {
-            await accepted;
-        }
-        return id;
+        // Awaiting would keep the message and its packet on the heap for as long as an outage lasts.
+        return accepted ? accepted.then(() => id) : id;
     }
 
     /**
@@ -219,9 +217,12 @@ class Queue {
         calls.add(id, to);
         try {
             const outgoing = this.#builder.build(id, to, message, delay);
+            const accepted = this.#submit(outgoing, onError && onFailed);
 
+            // The transport has its own copy, and the wait can be long.
+            outgoing.packet = '';
             // Always await, so that a long loop of calls doesn't start our timers before rpc's.
-            await this.#submit(outgoing, onError && onFailed);
+            await accepted;
             if (outgoing.callTimeout) {
                 calls.startTimer(id, outgoing.callTimeout + Math.max(outgoing.delay, 0));
             }
@@ -256,7 +257,7 @@ class Queue {
 
         // The pool answers early, with a count, if jobs are waiting for a broker to accept them.
         do {
-            if ((await withTimeout(timeLeft(), this.#pool.flush())) === 0) {
+            if ((await withTimeout(timeLeft(), this.#pool.flush(timeLeft()))) === 0) {
                 return true;
             }
             await sleep(Math.min(FLUSH_POLL_MS, timeLeft()), { ref: true });
@@ -282,10 +283,21 @@ class Queue {
             this.#pool.counters.failures.tooLarge += 1;
             throw error;
         }
+        const published = this.#handle.request((native, requestId) =>
+            native.publish(requestId, channel, payload, fansOut, settleMs, this.#id),
+        );
+
+        return this.#awaitEvent(channel, published);
+    }
+
+    /**
+     * Separate from `publish()`, so that the wait doesn't keep the payload on the heap.
+     *
+     * @type {(channel: string, published: Promise<unknown>) => Promise<void>}
+     */
+    async #awaitEvent(channel, published) {
         try {
-            await this.#handle.request((native, requestId) =>
-                native.publish(requestId, channel, payload, fansOut, settleMs),
-            );
+            await published;
         } catch (error) {
             const { code, message } = /** @type {import('../../index.js').SendError} */ (error);
 

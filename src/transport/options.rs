@@ -25,6 +25,8 @@ pub struct TransportOptions {
     pub tls: Option<TlsOptions>,
     /// The maximum message size. Larger messages aren't read into memory.
     pub max_message_bytes: u32,
+    /// How many bytes of memory the process may use.
+    pub memory_limit: Option<f64>,
     /// The outbox's size limit. Only set with `atLeastOnce`.
     pub outbox_bytes: Option<i64>,
     /// Overrides for the routing timings, in milliseconds. See index.d.ts.
@@ -120,7 +122,9 @@ impl TransportOptions {
         let mut routing = RoutingConfig {
             outbox_bytes: self.outbox_bytes.map(|bytes| bytes as usize),
             is_write_timeout_set: self.routing.contains_key("writeTimeout"),
-            ..RoutingConfig::default()
+            ..RoutingConfig::for_memory_limit(
+                self.memory_limit.map_or(usize::MAX, |bytes| bytes as usize),
+            )
         };
         for (name, ms) in self.routing {
             let unknown = || invalid(format!("{name} is not a routing timing option"));

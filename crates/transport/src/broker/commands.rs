@@ -1,26 +1,31 @@
 //! Translates router requests into Redis commands.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use imqueue_common::{DRAINED_KEY, LEAVING_KEY};
 use imqueue_redis::keys::{delayed_key, removal_key, scratch_key};
 use redis::Cmd;
+use tokio::time::Instant;
 
 use super::{Broker, Purpose};
 use crate::broker::delay;
 use crate::broker::replication::Replication;
-use crate::client::connection::{command, even_if_full};
+use crate::client::connection::{Connection, command, even_if_full};
 use crate::client::resp::Reply;
 use crate::routing::{self, Delay, DrainState, Message, MoveStep, PollResult};
 use crate::scripts::{FIND_STRANDED, FORCE_REPLIES, POSITIONS, REMOVE_STRANDED};
 use crate::system::unix_millis;
+
+/// A little over the usual `poll_interval`, so that a busy sender's polls are enough.
+const MAX_REPLICATION_AGE: Duration = Duration::from_millis(300);
 
 impl Broker {
     /// Writes a batch with a single LPUSH. A delayed message is never batched, and uses ZADD.
     pub(crate) fn write(&self, messages: &[Rc<Message>]) {
         let first = &messages[0];
         match &first.delay {
-            Some(delay) => self.request(&schedule(first, delay), Purpose::Write),
+            Some(delay) => self.write_commands(messages, &schedule(first, delay)),
             None => self.push(messages),
         }
         if messages.iter().any(|message| message.is_awaited.get())
@@ -34,7 +39,43 @@ impl Broker {
     fn push(&self, messages: &[Rc<Message>]) {
         let mut push = vec![b"LPUSH", messages[0].key.as_bytes()];
         push.extend(messages.iter().map(|message| &message.packet[..]));
-        self.request_args(&push, Purpose::Write);
+        self.write_with(messages, 1, |connection| connection.send_args(&push));
+    }
+
+    fn write_commands(&self, messages: &[Rc<Message>], commands: &[Cmd]) {
+        self.write_with(messages, commands.len(), |connection| {
+            commands.iter().for_each(|command| connection.send(command));
+        });
+    }
+
+    /// Makes a request whose `count` commands write these messages.
+    ///
+    /// A poll resends its messages if Redis has been a replica since we last asked. After an idle
+    /// period, that may have been long before they were written, so this asks again first.
+    fn write_with(
+        &self,
+        messages: &[Rc<Message>],
+        count: usize,
+        send: impl FnOnce(&mut Connection),
+    ) {
+        let asks_info = messages.iter().any(|message| message.may_be_redelivered())
+            && self.replication_asked_at.get().elapsed() > MAX_REPLICATION_AGE
+            && self.run_id.borrow().is_some();
+        let purpose = Purpose::Write { asks_info };
+        self.request_with(count + usize::from(asks_info), purpose, |connection| {
+            if asks_info {
+                connection.send(&self.ask_for_replication());
+            }
+            send(connection);
+        });
+        if !messages.iter().all(|message| message.may_be_redelivered()) {
+            self.mark_only_copy();
+        }
+    }
+
+    fn ask_for_replication(&self) -> Cmd {
+        self.replication_asked_at.set(Instant::now());
+        command("INFO", "replication")
     }
 
     /// Runs one step of moving stranded messages. Any delayed ones among them are already due.
@@ -59,7 +100,7 @@ impl Broker {
             None if first.is_job => vec![even_if_full(queue, &command("LPUSH", (queue, packets)))],
             None => vec![FORCE_REPLIES.eval((queue, scratch_key(queue)), packets)],
         };
-        self.request(&commands, Purpose::Write);
+        self.write_commands(messages, &commands);
     }
 
     /// Asks which of these delayed messages are on the broker.
@@ -91,7 +132,7 @@ impl Broker {
             let packets = Vec::from_iter(packets.iter().map(|packet| &packet[..]));
             commands.push(POSITIONS.eval((&**key, removal_key(key)), (depths, packets)));
         }
-        commands.extend([command("INFO", "replication"), command("LLEN", &**key)]);
+        commands.extend([self.ask_for_replication(), command("LLEN", &**key)]);
         let lookups = delayed
             .iter()
             .map(|packet| command("ZSCORE", (delayed_key(key), &packet[..])));

@@ -3,16 +3,13 @@
 pub(crate) mod commands;
 pub(crate) mod delay;
 pub(crate) mod replication;
+mod writer;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, VecDeque};
-use std::mem;
+use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Waker;
-use std::time::Duration;
 
 use imqueue_redis::ConnectionAddr;
 use redis::Cmd;
@@ -21,18 +18,15 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+use self::writer::Pending;
+pub(crate) use self::writer::{Purpose, Writer};
 use crate::BrokerAddress;
 use crate::broker::delay::Timer;
 use crate::broker::replication::Replication;
-use crate::client::connection::{Connection, Progress};
+use crate::client::connection::Connection;
 use crate::client::credentials::{Authenticator, CredentialsProvider};
 use crate::client::resolver::Resolver;
-use crate::client::resp::Reply;
-use crate::routing::{BrokerId, Message};
-
-/// How long a single reply can keep counting as progress. Without a limit, a peer that sends an
-/// endless reply would stall our writes forever.
-const MAX_REPLY_TIME: Duration = Duration::from_secs(30);
+use crate::routing::BrokerId;
 
 /// A broker as the tasks see it. Its connection state and health are in the router's
 /// `BrokerRecord`.
@@ -51,8 +45,9 @@ pub(crate) struct Broker {
     pub(crate) run_id: RefCell<Option<String>>,
     /// Whether that Redis is a writable replica.
     pub(crate) writes_to_replica: Cell<bool>,
-    /// That Redis's replication state at the last connect or poll.
+    /// That Redis's replication state when we last asked.
     pub(crate) replication: RefCell<Replication>,
+    pub(crate) replication_asked_at: Cell<Instant>,
     /// Tells the writer to reconnect, because its Redis is a replica and there may be a primary.
     pub(crate) leave_replica: Notify,
     /// Whether we're already using the same Redis under a different address.
@@ -82,49 +77,6 @@ pub(crate) struct Broker {
     pub(crate) lease_waiters: RefCell<Vec<oneshot::Sender<()>>>,
 }
 
-/// The broker connection shared by all queues. `tasks/writer.rs` reads its replies.
-pub(crate) struct Writer {
-    pub(crate) connection: Connection,
-    /// Unanswered requests, oldest first. The router keeps a parallel list, so every request must
-    /// be added to both.
-    pub(crate) pending: VecDeque<Pending>,
-    /// Batches whose `send()` waits for them to leave the process, oldest first, each with its end
-    /// in the connection's output stream.
-    pub(crate) awaited: VecDeque<(u64, Vec<Rc<Message>>)>,
-    /// The replies received so far for the oldest request.
-    pub(crate) replies: Vec<Reply>,
-    /// The total size of `replies`.
-    pub(crate) reply_bytes: usize,
-    /// When those replies started arriving.
-    pub(crate) replying_since: Option<Instant>,
-    /// The connection's byte counts as of the last progress check.
-    pub(crate) progress: Progress,
-    pub(crate) waker: Waker,
-}
-
-/// A request on the writer: one or more commands, each of which gets one reply.
-pub(crate) struct Pending {
-    pub(crate) commands: usize,
-    /// The request's byte range in the connection's output stream.
-    pub(crate) span: Range<u64>,
-    pub(crate) purpose: Purpose,
-}
-
-/// Why a request was sent. Replies go to the router, except for `Task`.
-pub(crate) enum Purpose {
-    Write,
-    /// `delayed_lookups` is the number of `ZSCORE` commands sent, or `None` if the backlog has no
-    /// delayed messages.
-    Poll {
-        delayed_lookups: Option<usize>,
-    },
-    Search,
-    Move,
-    Ping,
-    DrainState,
-    Task(oneshot::Sender<Vec<Reply>>),
-}
-
 impl Broker {
     pub(crate) fn new(
         id: BrokerId,
@@ -143,6 +95,7 @@ impl Broker {
             run_id: RefCell::default(),
             writes_to_replica: Cell::new(false),
             replication: RefCell::default(),
+            replication_asked_at: Cell::new(Instant::now()),
             leave_replica: Notify::new(),
             has_left: Cell::new(false),
             is_duplicate: Cell::new(false),
@@ -193,38 +146,25 @@ impl Broker {
         }
     }
 
-    /// Whether any of the oldest request was sent, or any of its reply received, since the last
-    /// check. Later requests don't count, because the kernel accepts their bytes even if Redis is
-    /// frozen.
-    pub(crate) fn has_progressed(&self) -> bool {
-        let mut writer = self.writer.borrow_mut();
-        let Some(writer) = &mut *writer else {
-            return false;
-        };
-        let Some(oldest) = writer.pending.front() else {
-            return false;
-        };
-        let now = writer.connection.progress();
-        let before = mem::replace(&mut writer.progress, now);
-        let is_sending =
-            now.delivered.min(oldest.span.end) > before.delivered.max(oldest.span.start);
-        let is_replying = now.received > before.received
-            && writer
-                .replying_since
-                .get_or_insert_with(Instant::now)
-                .elapsed()
-                < MAX_REPLY_TIME;
-        is_sending || is_replying
+    /// Marks the last request as one that has the only copy of a message or event.
+    pub(crate) fn mark_only_copy(&self) {
+        if let Some(writer) = &mut *self.writer.borrow_mut() {
+            writer.only_copies_end = writer.connection.queued();
+        }
     }
 
-    /// Closes the writer, and returns how many of its requests definitely didn't reach Redis.
-    pub(crate) fn disconnect(&self, reason: &str) -> usize {
-        let Some(writer) = self.writer.take() else {
-            return 0;
-        };
+    pub(crate) fn has_progressed(&self) -> bool {
+        let mut writer = self.writer.borrow_mut();
+        writer.as_mut().is_some_and(Writer::has_progressed)
+    }
+
+    /// Stops using the writer. Dropping it closes the connection.
+    pub(crate) fn take_writer(&self, reason: &str) -> Option<Writer> {
+        let mut writer = self.writer.take()?;
         debug!(broker = %self.endpoint, role = %"writer", reason, "connection closed");
-        let is_unsent = |request: &&Pending| request.span.start >= writer.connection.written;
-        writer.pending.iter().filter(is_unsent).count()
+        // The broker may be banned while this connection finishes.
+        writer.connection.stop_renewing_credentials();
+        Some(writer)
     }
 }
 

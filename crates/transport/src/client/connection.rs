@@ -306,6 +306,15 @@ impl Connection {
         self.written + self.output.len() as u64
     }
 
+    /// Discards the unwritten commands from this position in the output stream on.
+    pub(crate) fn cancel_from(&mut self, position: u64) {
+        self.output.truncate((position - self.written) as usize);
+    }
+
+    pub(crate) fn stop_renewing_credentials(&mut self) {
+        self.renewal = None;
+    }
+
     /// Fails if `collected`, the total size of a caller's replies, exceeds the limit for a single
     /// one.
     pub(crate) fn check_collected(&self, collected: usize) -> io::Result<()> {

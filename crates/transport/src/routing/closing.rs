@@ -43,9 +43,9 @@ impl Router {
         !is_busy
     }
 
-    /// Counts the messages that [`close_sender`](Self::close_sender) is waiting for.
-    pub(crate) fn count_outstanding(&mut self, sender: u32, seq: u64) -> usize {
-        let is_match = |message: &&Rc<Message>| message.sender == sender && message.seq <= seq;
+    /// Counts the matching messages that are still unconfirmed, parked or unverified.
+    pub(crate) fn count_outstanding(&mut self, matches: impl Fn(&Message) -> bool) -> usize {
+        let is_match = |message: &&Rc<Message>| matches(message);
         let kept = self.unverified_messages().chain(&self.parked.jobs);
         let kept = kept.filter(is_match).count();
         let unconfirmed = self.unconfirmed().flat_map(|batch| &batch.messages);

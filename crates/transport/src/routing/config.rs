@@ -5,6 +5,13 @@
 
 use std::time::Duration;
 
+use super::{ConnectionState, Membership};
+
+/// The range of [`RoutingConfig::max_waiting_bytes`]. Packets that total less than the minimum
+/// always fit, whatever else their messages take.
+pub(super) const MIN_WAITING_BYTES: usize = 64_000_000;
+const MAX_WAITING_BYTES: usize = 512_000_000;
+
 /// Routing timings and limits.
 ///
 /// Reply timeouts measure silence rather than total duration, so a large message on a slow link
@@ -42,12 +49,12 @@ pub struct RoutingConfig {
     /// How long `start()`, `stop()`, `clear()` and `cleanup` wait for a slow or silent broker, and
     /// how long `publish()` waits for a broker to become available.
     pub request_timeout: Duration,
-    /// How long a message waits while no broker is accepting writes. The default outlasts a Redis
-    /// restart or failover.
+    /// How long a message waits while no broker is accepting writes, unless they're all just silent
+    /// (`outage.rs`). The default outlasts a Redis restart or failover.
     pub send_timeout: Duration,
     /// Limits memory use during an outage. If no write has made progress for `write_timeout`, and the
     /// oldest message has waited that long, those in excess of this many bytes fail immediately.
-    /// Replies don't count.
+    /// Waiting events count too, but replies don't.
     pub max_waiting_bytes: usize,
     /// The assumed throughput of a proxy, in bytes per second. A proxy may still be buffering bytes
     /// that have left this host, so silence only counts once they would have drained at this rate.
@@ -131,6 +138,14 @@ pub struct RoutingConfig {
 }
 
 impl RoutingConfig {
+    /// Returns the defaults for a process that may use this many bytes of memory.
+    pub fn for_memory_limit(bytes: usize) -> Self {
+        Self {
+            max_waiting_bytes: (bytes / 4).clamp(MIN_WAITING_BYTES, MAX_WAITING_BYTES),
+            ..Self::default()
+        }
+    }
+
     /// Whether `atLeastOnce` is on, meaning that sent messages are kept in an outbox.
     pub(crate) fn is_at_least_once(&self) -> bool {
         self.outbox_bytes.is_some()
@@ -142,6 +157,14 @@ impl RoutingConfig {
         match self.is_write_timeout_set {
             true => self.write_timeout,
             false => self.send_timeout.max(self.write_timeout),
+        }
+    }
+
+    /// How long the writes on a broker in this state may go unconfirmed.
+    pub(crate) fn confirmation_timeout(&self, state: ConnectionState) -> Duration {
+        match state {
+            ConnectionState::Connected(Membership::Up) => self.pause_timeout(),
+            _ => self.write_timeout,
         }
     }
 
@@ -213,7 +236,7 @@ impl Default for RoutingConfig {
             read_timeout: ms(2000),
             request_timeout: ms(2000),
             send_timeout: ms(30_000),
-            max_waiting_bytes: 64_000_000,
+            max_waiting_bytes: MAX_WAITING_BYTES,
             proxy_rate: 1_000_000,
             proxy_bytes: 8_000_000,
             leaving_grace: ms(3000),

@@ -19,6 +19,8 @@
 //! | Missed its ping | 2 s of silence on any request | It's dropped if its heartbeats have stopped or it announced `down` |
 //! | Timed out | 5 s of silence | The writer may be replaced. With `atLeastOnce`, confirmed jobs move too. Without it, senders get `ERR_OUTCOME_UNKNOWN` after 30 s |
 //!
+//! While no broker answers, none is dropped and no sender gets an error (`outage.rs`).
+//!
 //! Operations such as `start()` have their own silence timeouts, which don't affect broker health.
 
 use std::time::Duration;
@@ -96,6 +98,20 @@ impl HealthMonitor {
         self.due_before = self.due_before.max(now.saturating_sub(self.round_trip));
     }
 
+    /// Whether a broker shows no sign of life. Unlike [`Health::is_suspect`], this gives a large
+    /// request no extra time.
+    pub(super) fn is_unresponsive(&self, broker: &BrokerRecord) -> bool {
+        let limit = self.plausible_round_trip() + self.config.slow_after;
+        broker.waiting_since().is_some_and(|since| {
+            self.previous_tick > since.max(broker.progress_at) + limit.min(self.config.ping_timeout)
+        })
+    }
+
+    /// A fleet-wide pause leaves a huge round trip, which shouldn't mask a new failure.
+    fn plausible_round_trip(&self) -> Duration {
+        self.round_trip.min(self.config.hung_after)
+    }
+
     pub(super) fn health(&self, broker: &BrokerRecord) -> Health {
         let Some(waiting_since) = broker.waiting_since() else {
             return Health::default();
@@ -109,8 +125,6 @@ impl HealthMonitor {
         let overdue = silence.saturating_sub(self.round_trip);
         // Every broker can lag at once, so one is only slow if another answered a later request.
         let is_overtaken = self.newest_sent_at > waiting_since;
-        // A fleet-wide pause leaves a huge round trip, which shouldn't mask a new failure.
-        let plausible_round_trip = self.round_trip.min(config.hung_after);
 
         Health {
             lag,
@@ -118,7 +132,7 @@ impl HealthMonitor {
             overdue,
             is_lagging: lag > config.skip_after,
             is_slow: is_overtaken && time > waiting_since + self.round_trip + config.slow_after,
-            is_suspect: silence > plausible_round_trip + config.slow_after,
+            is_suspect: silence > self.plausible_round_trip() + config.slow_after,
             is_hung: overdue > config.hung_after,
             has_missed_ping: silence > config.ping_timeout,
             has_timed_out: silence > config.write_timeout,

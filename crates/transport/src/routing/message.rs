@@ -1,7 +1,6 @@
 //! Outgoing messages and their batches.
 
 use std::cell::{Cell, RefCell};
-use std::mem;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -77,7 +76,7 @@ impl Message {
     }
 
     /// A job that lacks room can't wait for a broker, but can still go to one that works.
-    pub(super) fn may_be_redelivered(&self) -> bool {
+    pub(crate) fn may_be_redelivered(&self) -> bool {
         self.is_in_outbox() || self.lacks_room()
     }
 
@@ -229,9 +228,6 @@ impl Batch {
     }
 
     pub(super) fn extract(&mut self, matches: impl Fn(&Message) -> bool) -> Vec<Rc<Message>> {
-        let messages = mem::take(&mut self.messages).into_iter();
-        let (matching, rest) = messages.partition(|message| matches(message));
-        self.messages = rest;
-        matching
+        Vec::from_iter(self.messages.extract_if(.., |message| matches(message)))
     }
 }

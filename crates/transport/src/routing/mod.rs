@@ -13,6 +13,8 @@
 //! `router.rs` implements the first row, and `failures.rs` the rest. `balancer.rs` picks brokers
 //! based on their responsiveness (`health.rs`), connection state (`state.rs`) and circuit breaker
 //! (`circuit.rs`). `senders.rs` limits how long `send()` waits, and `events.rs` routes events.
+//! `waiting.rs` limits the messages that no broker can take yet. `outage.rs` suspends the timeouts
+//! while no broker answers, and `old_writers.rs` waits for the writes that such an outage held up.
 //! Timings are in `config.rs`, and `at_least_once/` has the outbox and its rules.
 
 mod at_least_once;
@@ -25,11 +27,14 @@ mod events;
 mod failures;
 mod health;
 mod message;
+mod old_writers;
+mod outage;
 mod router;
 mod senders;
 mod state;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -46,6 +51,7 @@ pub(crate) use events::SpareRoute;
 pub(crate) use failures::is_not_primary;
 pub(crate) use health::Health;
 pub(crate) use message::{Call, CallId, Delay, Message};
+pub(crate) use old_writers::OldWriterId;
 pub(crate) use router::Router;
 pub use state::Membership;
 pub(crate) use state::{ConnectionState, StateInput};

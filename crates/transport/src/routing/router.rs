@@ -19,6 +19,8 @@ use super::balancer::Balancer;
 use super::broker_record::{BrokerRecord, PendingRequest, RequestKind};
 use super::closing::Closing;
 use super::message::Batch;
+use super::old_writers::{OldWriter, OldWriterId};
+use super::waiting::WaitingBytes;
 use super::{
     Action, Allowance, BrokerCounters, BrokerId, CircuitCause, CircuitState, ConnectionState,
     Health, Message, OutboxStats, Outcome, Readers, RedisId, RoutingConfig, StateInput, Time,
@@ -47,9 +49,13 @@ pub(crate) struct Router {
     pub(super) balancer: Balancer,
     /// Batches awaiting their first write, oldest first.
     pub(super) waiting: VecDeque<Batch>,
+    pub(crate) waiting_bytes: WaitingBytes,
     /// Batches that a broker rejected or lost, waiting to be retried.
     pub(super) retries: Vec<Batch>,
     pub(super) parked: ParkedJobs,
+    pub(super) old_writers: BTreeMap<OldWriterId, OldWriter>,
+    /// See `outage.rs`.
+    pub(super) excused_until: Time,
     /// When any write last made progress.
     pub(super) progress_at: Time,
     /// The senders that are being destroyed.
@@ -83,8 +89,11 @@ impl Router {
             next_id: 0,
             balancer: Balancer::new(config, first_turn),
             waiting: VecDeque::new(),
+            waiting_bytes: WaitingBytes::default(),
             retries: Vec::new(),
             parked: ParkedJobs::default(),
+            old_writers: BTreeMap::new(),
+            excused_until: Time::ZERO,
             progress_at: Time::ZERO,
             closing: HashMap::new(),
             is_shutting_down: false,
@@ -257,6 +266,7 @@ impl Router {
     /// Applies timeouts. Read the sockets between ticks, or unread replies will count as silence.
     pub(crate) fn tick(&mut self, now: Time) {
         self.balancer.monitor.advance(now);
+        self.watch_for_outage(now);
         if self.config.is_at_least_once() {
             self.tick_allowance();
             self.tick_redelivery(now);
@@ -272,6 +282,9 @@ impl Router {
         self.write_waiting(now);
         self.fail_stale_waiting(now);
         self.expire_waiting();
+        self.fail_old_writes("no reply", |router, message| {
+            router.has_been_closing_for(message, router.config.pause_timeout())
+        });
         self.release_senders();
         self.balancer.monitor.previous_tick = now;
     }
@@ -319,6 +332,8 @@ impl Router {
             .iter_mut()
             .flat_map(BrokerRecord::writes)
             .map(|(_, batch)| &*batch);
+        let old = self.old_writers.values();
+        let writes = writes.chain(old.flat_map(|writer| &writer.requests));
         writes.chain(&self.retries).chain(&self.waiting)
     }
 
@@ -343,8 +358,9 @@ impl Router {
                 .writes()
                 .flat_map(|(_, batch)| mem::take(&mut batch.messages));
             let messages = writes.collect();
-            self.fail_unknown(index, messages, cause);
+            self.fail_unknown(self.brokers[index].id, messages, cause);
         }
+        self.fail_old_writes(cause, |_, _| true);
     }
 
     /// Whether any broker can take a write right now, not counting suspect ones.

@@ -14,7 +14,7 @@ impl Router {
         let old = self.unconfirmed().filter(|batch| batch.since < deadline);
         let messages = old.flat_map(|batch| &batch.messages);
         let mut kept = Vec::from_iter(messages.filter(|message| message.is_awaited.get()).cloned());
-        kept.retain(|message| self.may_wait(message));
+        kept.retain(|message| self.is_kept(message));
         if !kept.is_empty() {
             self.actions.push(Action::Kept(kept));
         }

@@ -140,6 +140,24 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
             })
             .await
         }
+        Fault::CutOffClient(duration, backoff) => {
+            let owner = processes.newest(CLIENT).owner();
+            let hold_writes = |is_on: bool| {
+                let cut = is_on.then_some(Direction::ToBroker);
+                let brokers = world.brokers.iter();
+                brokers.for_each(|broker| broker.cut_connections(&owner, cut));
+            };
+            hold_writes(true);
+            during(duration, |is_on| {
+                for broker in BROKERS {
+                    cut(world, CLIENT, broker, Direction::Both, is_on);
+                }
+            })
+            .await;
+            sleep(backoff).await;
+            hold_writes(false);
+            sleep(duration / CATCH_UP_SPEED).await;
+        }
         Fault::CutBroker(broker, duration) => {
             let hosts = || scenario.process_hosts().into_iter();
             during(duration, |is_on| {
@@ -312,9 +330,10 @@ fn disturbance(scenario: &Scenario, fault: Fault) -> Disturbance {
         until: Duration::MAX,
         broker: fault.broker(),
         // With overlaps, the broker that the client can't read may be the only one that services
-        // can still write to.
+        // can still write to. A client that was cut off delays the others with its backlog.
         only_sender: fault
             .only_process()
+            .filter(|_| !matches!(fault, Fault::CutOffClient(..)))
             .filter(|host| *host == CLIENT && !scenario.faults_overlap),
         detected_at: if is_detected_by_all && !scenario.faults_overlap {
             from + DETECTION_TIME
@@ -325,7 +344,7 @@ fn disturbance(scenario: &Scenario, fault: Fault) -> Disturbance {
         may_lose_jobs: matches!(fault, Fault::LoseHost(..) | Fault::FailedDrain(..))
             || is_double_fault,
         loses_data: fault.loses_data(),
-        may_lose_events: (is_outage && fault.broker().is_none()) || scenario.faults_overlap,
+        may_lose_events: matches!(fault, Fault::SuspendClient(_)) || scenario.faults_overlap,
         ..delays
     }
 }
@@ -408,6 +427,10 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
             duration + RECONNECT_TIME,
             RECONNECT_TIME,
         ),
+        Fault::CutOffClient(duration, backoff) => {
+            let wait = duration + backoff + duration / CATCH_UP_SPEED + RECONNECT_TIME;
+            delays(wait, wait, wait)
+        }
         Fault::FreezeProcess(_, duration) => {
             let wait = if scenario.has_leases {
                 duration.min(TAKEOVER_TIME)

@@ -13,10 +13,12 @@ use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};
 use uuid::Uuid;
 
-/// Sends keepalive probes well within the idle timeouts of firewalls and load balancers.
+/// Sends keepalive probes well within the idle timeouts of firewalls and load balancers. They keep
+/// trying for ten minutes, since a pop that's cut off may have a message's only copy on its way.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(15))
-    .with_interval(Duration::from_secs(5));
+    .with_interval(Duration::from_secs(5))
+    .with_retries(120);
 
 pub(crate) fn random() -> u64 {
     // Each half has a few fixed bits, but in different positions.

@@ -32,6 +32,10 @@ use crate::{Auth, Membership};
 /// broker may have just woken up, with the old reply still on its way.
 pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
 
+/// How long we keep a connection that we no longer use, if it may have a message's only copy. It
+/// outlasts two of TCP's longest pauses between retransmissions.
+pub(crate) const OLD_CONNECTION_TIME: Duration = Duration::from_secs(300);
+
 /// Adds a request of some size to the router's list. It's [`Router::begin`] or one like it.
 pub(crate) type RecordRequest = fn(&mut Router, BrokerId, usize, Time);
 

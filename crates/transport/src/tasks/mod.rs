@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `broker_io.rs` | Helpers for connecting, sending commands and backing off |
 //! | `writer.rs` | Maintains the connection that all queues write to |
+//! | `old_writer.rs` | Lets a dropped or replaced writer finish |
 //! | `link.rs` | Maintains a receiver's connection to one broker |
 //! | `reader/` | Pops batches of messages from a queue |
 //! | `delivery.rs` | Hands those batches to the event loop, or requeues them |
@@ -23,6 +24,7 @@ mod eviction;
 pub(crate) mod lease_manager;
 mod link;
 pub(crate) mod listed;
+pub(crate) mod old_writer;
 pub(crate) mod presence;
 pub(crate) mod publish;
 mod reader;

@@ -31,12 +31,6 @@ use crate::{Failure, Notification, Publication};
 /// behind it, so the interval is short.
 const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// New events fail immediately if this much is already queued behind a hung broker.
-///
-/// A larger burst can still wait for a healthy broker, or for `request_timeout` if none is
-/// connected.
-const MAX_WAITING_BYTES: usize = 16_000_000;
-
 /// A waiting event's memory usage in bytes, on top of its payload.
 const EVENT_OVERHEAD: usize = 2000;
 
@@ -73,6 +67,7 @@ type Outcome = Result<u64, Unconfirmed>;
 struct Publisher<'a> {
     context: &'a Context,
     event: Publication,
+    seq: u64,
     /// The user's request, until it's answered.
     request: Cell<Option<u64>>,
     /// Whether any confirmed copy reached a subscriber.
@@ -84,6 +79,7 @@ pub(crate) async fn publish(context: &Context, request: u64, event: Publication)
     let mut publisher = Publisher {
         context,
         event,
+        seq: request,
         request: Cell::new(Some(request)),
         has_subscribers: Cell::new(false),
     };
@@ -308,6 +304,36 @@ impl Publisher<'_> {
         Unconfirmed::new(Failure::NoBroker, self.context.last_failure())
     }
 
+    /// Whether the event waits out an outage. Once its queue is destroyed, it only gets
+    /// `write_timeout`, so that it can't keep the process from exiting.
+    fn may_wait(&self) -> bool {
+        let limit = self.context.settings.routing.write_timeout;
+        let closed = self.context.closed_senders.borrow();
+        let is_overdue = |(time, seq): &(Instant, u64)| self.seq < *seq && time.elapsed() > limit;
+        self.context.is_silence_excused() && !closed.get(&self.event.sender).is_some_and(is_overdue)
+    }
+
+    /// Waits for a broker's replies, unless it's silent for `write_timeout` without an excuse.
+    async fn unless_timed_out<T>(
+        &self,
+        broker: &Broker,
+        replies: impl Future<Output = T>,
+    ) -> Option<T> {
+        let config = &self.context.settings.routing;
+        let mut replies = pin!(replies);
+        loop {
+            let result = broker
+                .unless_silent(self.context, config.write_timeout, &mut replies)
+                .await;
+            if result.is_some() || !self.may_wait() {
+                return result;
+            }
+            if let Ok(result) = timeout(config.ping_interval, &mut replies).await {
+                return Some(result);
+            }
+        }
+    }
+
     /// Waits until a broker has room for the event, and for as long as its other `copies_must_wait`.
     /// Events pass through in order, so they can't overtake each other.
     async fn wait_for_broker(
@@ -321,19 +347,20 @@ impl Publisher<'_> {
             let cause = format!("it was not sent: {cause}");
             Err(Unconfirmed::new(Failure::OutcomeUnknown, cause))
         };
-        let waiting_bytes = &context.waiting_event_bytes;
         let is_stalled = || {
             let awaited = context.awaited_event_broker.get();
             awaited
                 .and_then(|id| context.broker(id))
                 .is_some_and(|broker| context.health(&broker).is_hung)
         };
-        if waiting_bytes.get() > MAX_WAITING_BYTES && is_stalled() {
-            return unsent("no broker is responding, and 16 MB of events are already waiting");
+        // A larger burst can still wait for a healthy broker.
+        let is_full = context.router.borrow().is_waiting_limit_exceeded();
+        if is_full && (is_stalled() || context.is_silence_excused()) {
+            return unsent("no broker is responding, and there's no room for more to wait");
         }
         let began_at = Instant::now();
         let bytes = EVENT_OVERHEAD + self.event.payload.len();
-        waiting_bytes.update(|sum| sum + bytes);
+        context.router.borrow_mut().waiting_bytes.events += bytes;
         let _turn = context.publish_lock.lock().await;
         let result = loop {
             let picked = self.pick(tried);
@@ -346,7 +373,8 @@ impl Publisher<'_> {
                 },
                 Some(broker)
                     if began_at.elapsed().min(context.health(&broker).silence)
-                        > config.send_timeout =>
+                        > config.send_timeout
+                        && !self.may_wait() =>
                 {
                     break unsent("no broker is responding");
                 }
@@ -354,7 +382,8 @@ impl Publisher<'_> {
                 None if !tried.is_empty() => break Err(self.no_broker()),
                 // A new process may not have discovered any brokers yet.
                 None if began_at.elapsed() > config.request_timeout
-                    && context.discovery_finished.is_cancelled() =>
+                    && context.discovery_finished.is_cancelled()
+                    && !self.may_wait() =>
                 {
                     break unsent(&context.last_failure());
                 }
@@ -362,7 +391,7 @@ impl Publisher<'_> {
             }
         };
         context.awaited_event_broker.set(None);
-        waiting_bytes.update(|sum| sum - bytes);
+        context.router.borrow_mut().waiting_bytes.events -= bytes;
         result
     }
 
@@ -382,12 +411,12 @@ impl Publisher<'_> {
         let context = self.context;
         let command = [b"PUBLISH", channel, self.event.payload.as_bytes()];
         let replies = broker.execute_args(context, record, &command);
+        broker.mark_only_copy();
         async move {
-            let limit = context.settings.routing.write_timeout;
             let failed = |failure, cause: &str| {
                 Unconfirmed::new(failure, format!("{}: {cause}", broker.endpoint))
             };
-            match broker.unless_silent(context, limit, replies).await {
+            match self.unless_timed_out(broker, replies).await {
                 Some(Ok(replies)) => match &replies[0] {
                     refusal @ Reply::Error(error) => Err(Unconfirmed {
                         is_forbidden: refusal.is_forbidden(),

@@ -1,13 +1,12 @@
 //! Maintains the *writer*, the broker connection that all queues write to, and passes its replies
 //! to the router.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, ErrorKind};
-use std::mem;
 use std::net::SocketAddr;
-use std::task::{Poll, Waker};
+use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use imqueue_common::Level;
@@ -16,11 +15,12 @@ use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use super::listed;
+use super::{listed, old_writer};
 use crate::api::log_code::LogCode;
 use crate::broker::commands::{drain_state, poll_result};
+use crate::broker::replication::Replication;
 use crate::broker::{Broker, Purpose, Writer};
-use crate::client::connection::{Connection, Progress, describe};
+use crate::client::connection::{Connection, describe};
 use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::routing::{Membership, Outcome, RedisId, StateInput, is_not_primary};
@@ -34,6 +34,8 @@ const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between attempts to replace a timed-out writer. Each one opens a connection, so a
 /// tight loop would hammer a struggling broker.
 const REPLACEMENT_INTERVAL: Duration = Duration::from_millis(500);
+
+const NO_REPLY: &str = "no reply";
 
 /// Why a writer can no longer be used.
 enum WriterError {
@@ -70,30 +72,18 @@ impl ExpectedRedis {
     }
 }
 
-impl Writer {
-    /// Resolves the `send()` of each job that has left the process.
-    fn accept_flushed(&mut self, context: &Context) {
-        let flushed = self.connection.flushed;
-        let count = self.awaited.partition_point(|(end, _)| *end <= flushed);
-        for (_, jobs) in self.awaited.drain(..count) {
-            jobs.iter().for_each(|job| job.has_left_process.set(true));
-            context.accept(&jobs);
-        }
-    }
-}
-
 impl Broker {
     /// Keeps a writer open until the Redis is lost, then tells the router.
-    pub(crate) async fn keep_connected(&self, context: &Context) {
+    pub(crate) async fn keep_connected(&self, context: &Rc<Context>) {
         // If this task was restarted after a panic, its old writer may still be open.
-        self.close_writer(context, "the transport has failed");
+        old_writer::abandon(context, self, "the transport has failed");
         let reason = self.reconnect_until_lost(context).await;
         debug!(broker = %self.endpoint, reason, "Redis is lost");
         context.route(|router, now| router.transition(self.id, StateInput::Dead, now));
     }
 
     /// Returns why the Redis is considered lost.
-    async fn reconnect_until_lost(&self, context: &Context) -> &'static str {
+    async fn reconnect_until_lost(&self, context: &Rc<Context>) -> &'static str {
         let mut replacement = None;
         let mut backoff = Backoff::new();
         // Once a name has moved, only read from its old address if the same Redis is still there.
@@ -182,20 +172,8 @@ impl Broker {
 
     /// Uses a connection as the writer until it's no longer usable. If it went silent and was
     /// replaced, returns the replacement.
-    async fn serve(&self, context: &Context, connection: Connection) -> Option<OpenedWriter> {
-        self.writer.replace(Some(Writer {
-            progress: Progress {
-                delivered: connection.written,
-                received: connection.received,
-            },
-            connection,
-            pending: VecDeque::new(),
-            awaited: VecDeque::new(),
-            replies: Vec::new(),
-            reply_bytes: 0,
-            replying_since: None,
-            waker: Waker::noop().clone(),
-        }));
+    async fn serve(&self, context: &Rc<Context>, connection: Connection) -> Option<OpenedWriter> {
+        self.writer.replace(Some(Writer::new(connection)));
         self.probe_rejection.take();
         let redis = self.redis_id();
         context.route(|router, now| {
@@ -215,7 +193,7 @@ impl Broker {
             },
             replacement = self.replacement(context) => {
                 spare = Some(replacement);
-                "no reply".into()
+                NO_REPLY.into()
             }
             () = listed::moved(context, self) => {
                 self.take_last_replies(context).await;
@@ -227,7 +205,10 @@ impl Broker {
             }
         };
         self.record_error(&cause);
-        self.close_writer(context, &cause);
+        match spare {
+            Some(_) => old_writer::replace(context, self, NO_REPLY),
+            None => old_writer::abandon(context, self, &cause),
+        }
         spare
     }
 
@@ -261,11 +242,6 @@ impl Broker {
             .map_or_else(random, |run_id| hasher.hash_one(run_id))
     }
 
-    fn close_writer(&self, context: &Context, cause: &str) {
-        let unsent = self.disconnect(cause);
-        context.route(|router, now| router.on_closed(self.id, unsent, cause, now));
-    }
-
     async fn take_replies(&self, context: &Context) -> WriterError {
         loop {
             if let Err(error) = self.take_reply(context).await {
@@ -277,8 +253,15 @@ impl Broker {
     /// Waits for the oldest request's replies and passes them on, even if they show that Redis is
     /// no longer the primary.
     async fn take_reply(&self, context: &Context) -> Result<(), WriterError> {
-        let (purpose, replies) =
-            poll_fn(|task_context| self.poll_replies(context, task_context)).await?;
+        let (purpose, mut replies) = poll_fn(|task_context| match &mut *self.writer.borrow_mut() {
+            Some(writer) => writer.poll_replies(|jobs| context.accept(jobs), task_context),
+            // The broker was dropped, and this task is about to be canceled.
+            None => Poll::Pending,
+        })
+        .await?;
+        if let Purpose::Write { asks_info: true } = purpose {
+            self.on_replication(context, Replication::from_info(&replies.remove(0)));
+        }
         let not_primary = replies[0]
             .error()
             .filter(|error| is_not_primary(error))
@@ -289,17 +272,15 @@ impl Broker {
             context.route(|router, now| router.transition(self.id, StateInput::Disconnected, now));
         }
         let outcome = match (purpose, &replies[0]) {
-            (Purpose::Write, Reply::Integer(length)) => {
-                self.denied_at.set(None);
-                Outcome::Written(*length as u64)
-            }
-            (Purpose::Write, reply) => {
-                let error = reply.error().unwrap_or("an unexpected reply");
-                self.record_error(error);
+            (Purpose::Write { .. }, reply) => {
+                let outcome = Outcome::of_write(reply);
+                if let Outcome::Rejected(error) = &outcome {
+                    self.record_error(error);
+                }
                 // Only a denied command counts, since a forbidden key doesn't affect other queues.
                 let is_denied = reply.is_error(RedisErrorKind::CommandDenied);
                 self.denied_at.set(is_denied.then(Instant::now));
-                Outcome::Rejected(error.into())
+                outcome
             }
             (Purpose::Poll { delayed_lookups }, _) => {
                 let optional = delayed_lookups.map_or(0, |count| count + 1);
@@ -319,10 +300,7 @@ impl Broker {
                     context.log_about(self, Level::Warn, LogCode::PollRejected, problem);
                 }
                 let (result, replication) = poll_result(replies, optional);
-                if replication.is_some_and(|state| self.update_replication(context, state)) {
-                    // A writable replica would accept the resent messages, so look for the primary.
-                    self.leave_replica.notify_waiters();
-                }
+                self.on_replication(context, replication);
                 Outcome::Polled(result)
             }
             (Purpose::Search, reply) if reply.error().is_some() && !reply.is_forbidden() => {
@@ -361,42 +339,10 @@ impl Broker {
         not_primary.map_or(Ok(()), |error| Err(WriterError::NotPrimary(error)))
     }
 
-    /// Resolves once all of the oldest request's replies have arrived.
-    fn poll_replies(
-        &self,
-        context: &Context,
-        task_context: &mut std::task::Context<'_>,
-    ) -> Poll<io::Result<(Purpose, Vec<Reply>)>> {
-        let mut writer = self.writer.borrow_mut();
-        // The broker was dropped, and this task is about to be canceled.
-        let Some(writer) = &mut *writer else {
-            return Poll::Pending;
-        };
-        writer.waker.clone_from(task_context.waker());
-        loop {
-            let reply = writer.connection.poll_reply(task_context);
-            writer.accept_flushed(context);
-            let reply = std::task::ready!(reply)?;
-            let written = writer.connection.written;
-            if writer
-                .pending
-                .front()
-                .is_none_or(|oldest| oldest.span.start >= written)
-            {
-                return Poll::Ready(Err(io::Error::other(
-                    reply.error().unwrap_or("an unsolicited reply"),
-                )));
-            }
-            writer.reply_bytes += reply.size();
-            writer.connection.check_collected(writer.reply_bytes)?;
-            writer.replies.push(reply);
-            if writer.pending[0].commands == writer.replies.len()
-                && let Some(oldest) = writer.pending.pop_front()
-            {
-                writer.reply_bytes = 0;
-                writer.replying_since = None;
-                return Poll::Ready(Ok((oldest.purpose, mem::take(&mut writer.replies))));
-            }
+    fn on_replication(&self, context: &Context, state: Option<Replication>) {
+        if state.is_some_and(|state| self.update_replication(context, state)) {
+            // A writable replica would accept the resent messages, so look for the primary.
+            self.leave_replica.notify_waiters();
         }
     }
 

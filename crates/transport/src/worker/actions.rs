@@ -12,7 +12,7 @@ use crate::api::log_code::LogCode;
 use crate::broker::{Broker, Purpose};
 use crate::context::Context;
 use crate::routing::{Action, BrokerId, ConnectionState, Message};
-use crate::tasks::{self, timer};
+use crate::tasks::{self, old_writer, timer};
 use crate::{Failure, Notification};
 
 const OUTBOX_IS_FULL: &str = "the outbox is full (see \"maxOutboxBytes\")";
@@ -247,7 +247,8 @@ fn on_state_changed(context: &Rc<Context>, broker: &Rc<Broker>, state: Connectio
         }
         ConnectionState::Connecting(_) => {}
         ConnectionState::Lost | ConnectionState::Gone => {
-            broker.disconnect("the broker was dropped");
+            let writer = broker.take_writer("the broker was dropped");
+            old_writer::finish_unheard(context, broker, writer);
             redis_lost.cancel();
             broker.timers.borrow_mut().clear();
             broker.lease_waiters.borrow_mut().clear();

@@ -24,7 +24,7 @@ use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::leases::{LeaseTable, QueueSettings};
 use crate::receiver::Receiver;
-use crate::routing::{Router, Time};
+use crate::routing::{Message, Router, Time};
 use crate::tasks::{lease_manager, presence, publish, subscription};
 use crate::{Failure, Notification, ReceiverKind, Request};
 
@@ -107,13 +107,19 @@ async fn serve(
                 timeout(request_timeout, receiver.ready(context)).await.ok();
             }
         }
-        Request::Flush => loop {
-            match context.route(|router, _| router.poll_flush(seq)) {
-                Some(waiting) => return Some(Ok(waiting as u64)),
-                None => sleep(FLUSH_INTERVAL).await,
-            }
-        },
+        Request::Flush(limit) => {
+            let count = match timeout(limit.unwrap_or(Duration::MAX), flushed(context, seq)).await {
+                Ok(waiting) => waiting,
+                Err(_) => count_outstanding(context, |message| message.seq <= seq),
+            };
+            return Some(Ok(count as u64));
+        }
         Request::CloseSender(sender, grace) => {
+            let closed_at = (Instant::now(), seq);
+            context
+                .closed_senders
+                .borrow_mut()
+                .insert(sender, closed_at);
             let close = |router: &mut Router, now| router.close_sender(sender, seq, grace, now);
             let mut closed = pin!(flush(context, close));
             select! {
@@ -160,11 +166,27 @@ async fn flush(context: &Context, is_done: impl Fn(&mut Router, Time) -> bool) {
     }
 }
 
+/// Resolves with the number of messages up to `seq` that are waiting for room on a full broker.
+async fn flushed(context: &Context, seq: u64) -> usize {
+    loop {
+        match context.route(|router, _| router.poll_flush(seq)) {
+            Some(waiting) => return waiting,
+            None => sleep(FLUSH_INTERVAL).await,
+        }
+    }
+}
+
+fn count_outstanding(context: &Context, matches: impl Fn(&Message) -> bool) -> usize {
+    context.route(|router, _| router.count_outstanding(matches))
+}
+
 /// Resolves once none of a sender's messages has been settled for `limit`, with how many are left.
 async fn stalled(context: &Context, sender: u32, seq: u64, limit: Duration) -> usize {
     let (mut fewest, mut progress_at) = (usize::MAX, Instant::now());
     loop {
-        let count = context.route(|router, _| router.count_outstanding(sender, seq));
+        let count = count_outstanding(context, |message| {
+            message.sender == sender && message.seq <= seq
+        });
         if count < fewest {
             (fewest, progress_at) = (count, Instant::now());
         } else if progress_at.elapsed() >= limit {

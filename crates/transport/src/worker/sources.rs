@@ -56,6 +56,9 @@ pub(super) fn on_source(context: &Rc<Context>, address: BrokerAddress, membershi
     broker.server_name.replace(address.server_name);
     broker.uses_tls.set(address.uses_tls);
     broker.authenticator.auth.replace(address.auth);
+    if membership == Membership::Banned {
+        drop(broker.take_writer("the broker is banned"));
+    }
     // A Redis can be listed by name and also announce its address. In that case, its `up` or `down`
     // applies to both brokers.
     let is_shared =

@@ -3,9 +3,17 @@
 use super::*;
 
 /// Returns every failure so far, in the order that the messages were sent.
-fn failures(world: &World) -> Vec<Failure> {
+pub(super) fn failures(world: &World) -> Vec<Failure> {
     let errors = world.fates.iter().flat_map(|fate| &fate.errors);
     errors.map(|(failure, _)| *failure).collect()
+}
+
+/// Makes writes time out even if no broker answers.
+fn with_write_timeout() -> RoutingConfig {
+    RoutingConfig {
+        is_write_timeout_set: true,
+        ..RoutingConfig::default()
+    }
 }
 
 #[test]
@@ -32,7 +40,7 @@ fn late_rejection_retries_a_timed_out_message_only_if_its_sender_was_not_told() 
 #[test]
 fn late_confirmation_of_a_timed_out_write_is_ignored_and_only_the_last_broker_warns() {
     for count in [1, 2] {
-        let mut world = World::new(count, None);
+        let mut world = World::with(count, None, with_write_timeout());
         world.brokers[0].latency = 31_000;
         world.send();
         assert_eq!(world.run(31_500)[0], 0);
@@ -249,7 +257,7 @@ fn only_outbox_messages_may_wait_beyond_max_waiting_bytes() {
 
 #[test]
 fn late_rejection_of_a_write_that_has_already_failed_is_ignored() {
-    let mut world = World::new(1, None);
+    let mut world = World::with(1, None, with_write_timeout());
     (world.brokers[0].latency, world.brokers[0].rejection) = (31_000, Some("OOM"));
     world.send();
     world.run(31_500);

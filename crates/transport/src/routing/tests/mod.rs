@@ -255,11 +255,8 @@ fn silent_or_leaving_broker_is_a_last_resort() {
 
 #[test]
 fn unresponsive_broker_is_dropped_only_if_heartbeats_stop() {
-    let mut world = World::new(2, None);
-    world
-        .brokers
-        .iter_mut()
-        .for_each(|broker| broker.is_frozen = true);
+    let mut world = World::new(3, None);
+    (world.brokers[0].is_frozen, world.brokers[1].is_frozen) = (true, true);
     world.transition(0, StateInput::Source(Membership::Silent));
     world.run(3200);
     assert_eq!(

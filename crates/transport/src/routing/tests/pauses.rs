@@ -1,10 +1,16 @@
 //! Tests how long messages wait for a broker that's connected but paused.
 
+use super::failures::failures;
 use super::*;
 
 /// Sends a message to a frozen broker, and returns after how many whole seconds it fails.
-fn seconds_until_failure(config: RoutingConfig, membership: Membership) -> Option<u64> {
-    let mut world = World::with(1, None, config);
+/// Any other brokers keep answering.
+fn seconds_until_failure(
+    brokers: usize,
+    config: RoutingConfig,
+    membership: Membership,
+) -> Option<u64> {
+    let mut world = World::with(brokers, None, config);
     world.brokers[0].is_frozen = true;
     world.send();
     world.transition(0, StateInput::Source(membership));
@@ -25,7 +31,7 @@ fn write_waits_until_send_timeout_unless_its_broker_has_left_the_fleet() {
         (Membership::Banned, 1),
     ] {
         let config = RoutingConfig::default();
-        assert_eq!(seconds_until_failure(config, membership), Some(seconds));
+        assert_eq!(seconds_until_failure(2, config, membership), Some(seconds));
     }
 }
 
@@ -43,8 +49,73 @@ fn write_timeout_decides_if_the_user_set_it_or_send_timeout_is_shorter() {
             send_timeout: Duration::from_secs(send),
             ..RoutingConfig::default()
         };
-        assert_eq!(seconds_until_failure(config, Membership::Up), Some(seconds));
+        assert_eq!(
+            seconds_until_failure(2, config, Membership::Up),
+            Some(seconds)
+        );
     }
+}
+
+#[test]
+fn only_the_users_write_timeout_fails_a_write_while_no_broker_answers() {
+    for membership in [
+        Membership::Up,
+        Membership::Silent,
+        Membership::Unlisted,
+        Membership::Down,
+    ] {
+        for is_write_timeout_set in [false, true] {
+            let config = RoutingConfig {
+                is_write_timeout_set,
+                ..RoutingConfig::default()
+            };
+            let seconds = seconds_until_failure(1, config, membership);
+            assert_eq!(seconds, is_write_timeout_set.then_some(5));
+        }
+    }
+}
+
+#[test]
+fn broker_that_stays_silent_after_an_outage_gets_as_long_again_up_to_two_minutes() {
+    for (outage, grace) in [(40_000, 40_000), (600_000, 120_000)] {
+        let mut world = World::new(2, None);
+        (world.brokers[0].is_frozen, world.brokers[1].is_frozen) = (true, true);
+        world.send();
+        world.run(outage);
+        world.brokers[1].is_frozen = false;
+        world.run(grace);
+        assert_eq!(world.fates[0].errors, []);
+        world.run(1500);
+        assert_eq!(failures(&world), [Failure::OutcomeUnknown]);
+    }
+}
+
+#[test]
+fn large_write_to_one_broker_does_not_hide_an_outage() {
+    let mut world = World::new(2, None);
+    (world.brokers[0].is_frozen, world.brokers[1].is_frozen) = (true, true);
+    for padding in [8_000_000, 0] {
+        world.padding = padding;
+        world.send();
+    }
+    (0..2).for_each(|index| world.transition(index, StateInput::Source(Membership::Silent)));
+    world.run(20_000);
+    assert_eq!(failures(&world), []);
+}
+
+#[test]
+fn small_messages_count_toward_the_waiting_limit_with_their_overhead() {
+    let config = RoutingConfig {
+        max_waiting_bytes: 100_000_000,
+        window_bytes: 0,
+        ..RoutingConfig::default()
+    };
+    let mut world = World::with(1, None, config);
+    (world.brokers[0].is_frozen, world.padding) = (true, 2000);
+    world.send_many(45_000, None);
+    world.run(5200);
+    // The first 64 MB of packets always fit.
+    assert!((13_000..13_200).contains(&failures(&world).len()));
 }
 
 #[test]

@@ -1,10 +1,11 @@
-//! Safety: one publisher's events reach each subscriber in order, unless faults overlap.
+//! Safety: one publisher's events reach each subscriber in order, unless faults overlap or the
+//! publisher is cut off, when its new connections overtake the old ones.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::simulation::history::{History, MessageId};
-use crate::simulation::scenario::Scenario;
+use crate::simulation::scenario::{Fault, Scenario};
 use crate::simulation::seconds;
 
 /// A channel returns to a restarted broker once `publishSettleTime` has passed.
@@ -16,11 +17,13 @@ pub(super) fn check_order(
 ) -> Vec<(Option<MessageId>, String)> {
     let mut newest = BTreeMap::new();
     let mut violations = Vec::new();
+    let may_reorder = scenario.faults_overlap
+        || scenario.has_fault(|fault| matches!(fault, Fault::CutOffClient(..)));
     for &(subscriber, id) in &history.received_events {
         let newest = newest
             .entry((subscriber, history.messages[id].sender_pid))
             .or_insert(id);
-        if id < *newest && !(scenario.faults_overlap && may_have_moved(history, id, *newest)) {
+        if id < *newest && !(may_reorder && may_have_moved(history, id, *newest)) {
             violations.push((
                 Some(id),
                 format!("Event {id} was overtaken by event {newest}"),

@@ -25,7 +25,7 @@ fn first_write_fails_and_frees_its_room() {
             let mut fleet = Fleet::new(2, OUTBOX);
             fleet.reject_queue(error);
             fleet.send(job);
-            assert_eq!(fleet.request(Request::Flush, 200), Ok(0));
+            assert_eq!(fleet.request(Request::Flush(None), 200), Ok(0));
             assert_eq!(fleet.failed, [(1, Failure::NoBroker)]);
             assert_eq!(fleet.failure_causes(), [error]);
             assert_eq!(fleet.logged(LogCode::JobsBlocked), 0);
@@ -42,7 +42,7 @@ fn resend_fails_without_waiting_for_the_hung_broker() {
             fleet.reject_queue(error);
             fleet.brokers[0].set_frozen(true);
             fleet.send(tracked(&"x".repeat(size)));
-            assert_eq!(fleet.request(Request::Flush, 2000), Ok(0));
+            assert_eq!(fleet.request(Request::Flush(None), 2000), Ok(0));
             assert_eq!(fleet.failed, [(1, Failure::OutcomeUnknown)]);
             assert_eq!(fleet.failure_causes(), [error]);
             assert_eq!(fleet.stats().outbox.bytes, 0);
@@ -84,7 +84,7 @@ fn broker_that_never_connects_delays_the_failure_by_at_most_write_timeout() {
     (0..2).for_each(|index| fleet.report(address(index), Membership::Up));
     fleet.transport.command(Command::DiscoveryFinished);
     fleet.send(tracked("a"));
-    assert_eq!(fleet.request(Request::Flush, 5200), Ok(0));
+    assert_eq!(fleet.request(Request::Flush(None), 5200), Ok(0));
     assert_eq!(fleet.failed, [(1, Failure::NoBroker)]);
 }
 
@@ -93,7 +93,7 @@ fn copy_of_a_confirmed_job_waits_for_the_repair() {
     let mut fleet = Fleet::new(2, OUTBOX);
     fleet.brokers[1].reject("LPUSH", "WRONGTYPE");
     fleet.send(tracked("a"));
-    fleet.request(Request::Flush, 200).unwrap();
+    fleet.request(Request::Flush(None), 200).unwrap();
     fleet.report(address(0), Membership::Banned);
     fleet.run(40_000);
     fleet.brokers[1].overrides.take();

@@ -4,6 +4,7 @@ use super::*;
 
 pub(super) fn publish(payload: &str, fans_out: bool) -> Request {
     Request::Publish(Publication {
+        sender: 1,
         channel: "imq:News".into(),
         payload: payload.into(),
         fans_out,

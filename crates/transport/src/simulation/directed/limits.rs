@@ -33,8 +33,22 @@ fn blocked_event_loop_buffers_32_megabytes_of_events_or_replies_and_gets_the_res
 }
 
 #[test]
-fn events_wait_30s_for_a_hung_broker_unless_16_megabytes_are_already_waiting() {
-    let mut fleet = Fleet::new(1, None);
+fn waiting_limit_is_a_quarter_of_the_memory_limit_between_64_and_512_megabytes() {
+    let limits = [100, 1000, 8000].map(|megabytes| {
+        RoutingConfig::for_memory_limit(megabytes * 1_000_000).max_waiting_bytes / 1_000_000
+    });
+    assert_eq!(limits, [64, 250, 512]);
+}
+
+#[test]
+fn with_a_write_timeout_events_wait_30s_for_a_hung_broker_unless_too_many_are_waiting() {
+    let routing = RoutingConfig {
+        is_write_timeout_set: true,
+        max_waiting_bytes: 16_000_000,
+        ..RoutingConfig::default()
+    };
+    let mut fleet = Fleet::with(1, routing, MAX_MESSAGE_BYTES);
+    fleet.report(address(0), Membership::Up);
     fleet.brokers[0].set_frozen(true);
     // The first event fills the broker's window.
     let [.., waiting] =

@@ -154,7 +154,7 @@ fn parked_jobs_fail_at_shutdown() {
     let mut fleet = Fleet::new(1, OUTBOX);
     fleet.brokers[0].set_full(true);
     let seqs = ["a", "b"].map(|packet| fleet.send(tracked(packet)));
-    assert_eq!(fleet.request(Request::Flush, 200), Ok(2));
+    assert_eq!(fleet.request(Request::Flush(None), 200), Ok(2));
     fleet.shut_down(false);
     assert_eq!(fleet.failed, seqs.map(|seq| (seq, Failure::NoBroker)));
 }

@@ -77,3 +77,14 @@ fn later_writes_do_not_take_a_sync_for_delivery() {
         assert!(fleet.brokers[0].list(QUEUE).contains(&"a".into()), "{wait}");
     }
 }
+
+#[test]
+fn failover_and_return_under_an_idle_sender_repeats_no_later_job() {
+    let mut fleet = fleet_with_job(PRIMARY);
+    fleet.brokers[0].execute("DEL", QUEUE);
+    fleet.run(5000);
+    fleet.brokers[0].answer("INFO", PROMOTED_FROM_Y);
+    fleet.send(job(QUEUE, "b"));
+    fleet.run(5000);
+    assert_eq!(fleet.brokers[0].list(QUEUE), ["b"]);
+}

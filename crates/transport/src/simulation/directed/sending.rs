@@ -25,7 +25,7 @@ pub(super) fn add_reader(redis: &Redis, queue: &str) {
 fn send_and_flush_wait_for_the_first_broker() {
     let mut fleet = Fleet::undiscovered(1, None);
     let seq = fleet.send(tracked("a"));
-    let flush = fleet.begin(Request::Flush);
+    let flush = fleet.begin(Request::Flush(None));
     fleet.settle();
     assert!(fleet.accepted.is_empty() && fleet.result(flush).is_none());
     fleet.report(address(0), Membership::Up);
@@ -193,7 +193,7 @@ fn small_jobs_wait_for_a_full_broker_and_others_fail() {
         call: Some(CallOptions { timeout: None }),
         ..tracked("c")
     });
-    assert_eq!(fleet.request(Request::Flush, 500), Ok(2));
+    assert_eq!(fleet.request(Request::Flush(None), 500), Ok(2));
     assert_eq!(
         fleet.failed,
         [large, call].map(|seq| (seq, Failure::NoBroker))

@@ -58,6 +58,7 @@ impl Process {
         let packet = Packet::request(&packet_id, id, sender, is_call, message.bytes);
         if message.kind == Kind::Event {
             let event = Publication {
+                sender: 1,
                 channel: CHANNEL.into(),
                 payload: packet,
                 fans_out: false,

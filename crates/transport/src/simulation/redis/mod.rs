@@ -56,6 +56,8 @@ struct Client {
     is_muted: bool,
     /// Whether its commands are dropped.
     is_ignored: bool,
+    /// Like [`Server::is_slow`], for this connection's replies alone.
+    is_slow: bool,
     /// Like [`Server::one_way_cut`], for this connection alone.
     cut: Option<Direction>,
     /// The reply to all of its writes, as if its server had become a replica.
@@ -161,6 +163,20 @@ impl Server {
         }
     }
 
+    pub(super) fn slow_down_connections(&self, part_of_name: &str) {
+        for client in self.clients.borrow_mut().values_mut() {
+            client.is_slow |= client.name.contains(part_of_name);
+        }
+    }
+
+    pub(super) fn count_connections(&self, part_of_name: &str) -> usize {
+        let clients = self.clients.borrow();
+        clients
+            .values()
+            .filter(|client| client.name.contains(part_of_name))
+            .count()
+    }
+
     pub(super) fn cut_connections(&self, part_of_name: &str, cut: Option<Direction>) {
         let mut clients = self.clients.borrow_mut();
         let named = clients
@@ -241,6 +257,7 @@ impl Server {
                 channels: Vec::new(),
                 is_muted: false,
                 is_ignored: false,
+                is_slow: false,
                 cut: None,
                 write_error: None,
                 pushes,
@@ -296,7 +313,8 @@ impl Server {
             if self.clients.borrow().get(&client)?.is_muted {
                 output.clear();
             } else if !is_cut(Direction::FromBroker) {
-                self.write(&mut socket, &output).await?;
+                let is_slow = self.is_slow.get() || self.clients.borrow().get(&client)?.is_slow;
+                Self::write(&mut socket, &output, is_slow).await?;
                 output.clear();
             }
             if has_quit {
@@ -331,8 +349,8 @@ impl Server {
         }
     }
 
-    async fn write(&self, socket: &mut TcpStream, bytes: &[u8]) -> Option<()> {
-        if bytes.is_empty() || !self.is_slow.get() {
+    async fn write(socket: &mut TcpStream, bytes: &[u8], is_slow: bool) -> Option<()> {
+        if bytes.is_empty() || !is_slow {
             return socket.write_all(bytes).await.ok();
         }
         sleep(SLOW_LATENCY).await;

@@ -2,6 +2,7 @@
 //! `safeDeliveryTtl` values, and real and reduced limits.
 
 mod leases;
+mod outages;
 mod redelivery;
 
 use std::time::Duration;

@@ -74,6 +74,9 @@ pub(in crate::simulation) enum Fault {
     ClockSkew(Host, i64),
     /// Cuts the link between one process and one broker.
     CutLink(Host, Host, Direction, Duration),
+    /// Cuts the client off from every broker. The writes on its old connections then wait for the
+    /// second duration, as they do for TCP's next retransmission.
+    CutOffClient(Duration, Duration),
     /// Cuts one broker off from every process.
     CutBroker(Host, Duration),
     FreezeBroker(Host, Duration),
@@ -138,9 +141,10 @@ impl Fault {
     pub(in crate::simulation) fn only_process(self) -> Option<Host> {
         match self {
             Self::CutLink(host, ..) | Self::FreezeProcess(host, _) => Some(host),
-            Self::SuspendClient(_) | Self::RefuseClient(..) | Self::RefuseReplyReader(..) => {
-                Some(CLIENT)
-            }
+            Self::SuspendClient(_)
+            | Self::CutOffClient(..)
+            | Self::RefuseClient(..)
+            | Self::RefuseReplyReader(..) => Some(CLIENT),
             _ => None,
         }
     }
@@ -153,7 +157,8 @@ impl Fault {
             | Self::LoseHost(..)
             | Self::FailedDrain(..)
             | Self::SuspendClient(_) => Some(OutageKind::Loss),
-            Self::CutLink(.., duration)
+            Self::CutOffClient(duration, _)
+            | Self::CutLink(.., duration)
             | Self::CutBroker(_, duration)
             | Self::FreezeBroker(_, duration)
             | Self::RefuseClient(_, duration)
@@ -177,7 +182,7 @@ impl Fault {
         match self {
             Self::Poison(_) | Self::Rollout(_) | Self::RolloutWithKill(_) => SERVICES.into(),
             Self::BlockEventLoop(_) | Self::ClockSkew(..) => Vec::new(),
-            Self::SuspendClient(_) => vec![CLIENT],
+            Self::SuspendClient(_) | Self::CutOffClient(..) => vec![CLIENT],
             Self::LoseHost(service, broker, ..) => vec![service, broker],
             Self::Crash(host, _)
             | Self::CrashWithUnsentReplies(host)

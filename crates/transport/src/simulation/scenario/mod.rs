@@ -188,6 +188,11 @@ impl Scenario {
             scenario.cleared_by = Some(pick(random, [CLIENT, SERVICES[0]]));
         }
         scenario.has_failing_jobs = at_least_once && random.u8(..3) == 0;
+        if !at_least_once && random.u8(..3) == 0 {
+            let duration = between(random, seconds(1), seconds(40));
+            let fault = Fault::CutOffClient(duration, between(random, ms(0), duration));
+            scenario.faults.push((fault, seconds(3)));
+        }
         scenario
     }
 
@@ -219,6 +224,7 @@ impl Scenario {
             | Fault::FullBroker(..)
             | Fault::MaxClients(..)
             | Fault::MissBroker(..)
+            | Fault::CutOffClient(..)
             | Fault::Drain(_) => true,
             Fault::Crash(..)
             | Fault::CrashWithUnsentReplies(_)
