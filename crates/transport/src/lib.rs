@@ -52,7 +52,8 @@
 //! | A lost broker's in-flight calls, with `atLeastOnce` | `resend_after` in `routing/config.rs` |
 //! | A job that every broker rejected, with `atLeastOnce` | `retry_after` in `routing/config.rs` |
 //! | An unverified delayed message, with `atLeastOnce` | `search_after` in `routing/config.rs` |
-//! | A rejected pop, or the restore of a lost batch | `REJECTED_POP_DELAY` in `tasks/reader/mod.rs` |
+//! | A rejected pop | `REJECTED_POP_DELAY` in `tasks/reader/mod.rs` |
+//! | A requeue without leases, or the restore of a lost batch | `RETRY_DELAY` in `tasks/put_back.rs` |
 //! | A rejected lease command | `REPEAT_INTERVAL` in `leases/results.rs`, or `renewal_interval` in `leases/table.rs` for renewals |
 //! | A task that panicked | `RESTART_DELAY` in `context.rs` |
 //! | A token renewal | `renewal_delay` in `client/credentials.rs` |

@@ -23,6 +23,15 @@ const SMOOTHING: u32 = 8;
 const INSTANT_BATCH: Duration = Duration::from_millis(5);
 const INSTANT_BATCH_SMOOTHING: u32 = 64;
 
+/// A tenth of the rate at which a slow machine converts text for JavaScript.
+const TRANSFER_BYTES_PER_MS: usize = 10_000;
+
+/// The extra time that a large message gets. Handing it to the event loop blocks that too, and would
+/// do the same in whichever process read it next.
+pub(crate) fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_millis((bytes / TRANSFER_BYTES_PER_MS) as u64)
+}
+
 /// One queue's start timeout, shared by its readers on all brokers.
 #[derive(Debug, Default)]
 pub(crate) struct StartTimeout {

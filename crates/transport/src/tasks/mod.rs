@@ -8,6 +8,7 @@
 //! | `link.rs` | Maintains a receiver's connection to one broker |
 //! | `reader/` | Pops batches of messages from a queue |
 //! | `delivery.rs` | Hands those batches to the event loop, or requeues them |
+//! | `put_back.rs` | Returns messages without a lease to their broker |
 //! | `publish.rs` | Publishes events |
 //! | `subscription.rs` | Listens for events |
 //! | `lease_manager.rs` | Runs the lease table's steps in Redis |
@@ -27,6 +28,7 @@ pub(crate) mod listed;
 pub(crate) mod old_writer;
 pub(crate) mod presence;
 pub(crate) mod publish;
+pub(crate) mod put_back;
 mod reader;
 pub(crate) mod readiness;
 pub(crate) mod subscription;

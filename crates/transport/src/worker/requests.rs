@@ -25,7 +25,7 @@ use crate::context::Context;
 use crate::leases::{LeaseTable, QueueSettings};
 use crate::receiver::Receiver;
 use crate::routing::{Message, Router, Time};
-use crate::tasks::{lease_manager, presence, publish, subscription};
+use crate::tasks::{lease_manager, presence, publish, put_back, subscription};
 use crate::{Failure, Notification, ReceiverKind, Request};
 
 /// How often a flush checks whether it's done. It's short, because it may be delaying process exit.
@@ -131,6 +131,9 @@ async fn serve(
                     closed.await;
                     return None;
                 }
+            }
+            while grace.is_zero() && put_back::holds_up(context, sender, closed_at.0.elapsed()) {
+                sleep(FLUSH_INTERVAL).await;
             }
         }
         Request::Publish(event) => {
@@ -301,9 +304,12 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
     let closed = join_all(receivers.iter().map(|receiver| close(context, receiver)));
     let flushed = async {
         closed.await;
+        // A requeue that its broker rejects becomes a message for the router.
+        while put_back::is_pending(context) {
+            sleep(FLUSH_INTERVAL).await;
+        }
         flush(context, |router, _| {
-            let is_restoring = Rc::strong_count(&context.restores) > 1;
-            router.shut_down() && context.unconfirmed_events.get() == 0 && !is_restoring
+            router.shut_down() && context.unconfirmed_events.get() == 0
         })
         .await;
     };
@@ -317,6 +323,7 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
         .map(|broker| lease_manager::flush(context, broker, silence_limit));
     timeout_at(start + limit, join_all(finished)).await.ok();
     context.leases(|table, _| table.report_leftovers());
+    put_back::log_leftovers(context);
     for broker in brokers
         .iter()
         .filter(|broker| broker.unleased_pops.get() > 0)

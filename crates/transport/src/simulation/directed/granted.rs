@@ -70,7 +70,7 @@ fn concurrency_still_limits_the_handlers() {
         ..granting(64, false)
     });
     assert_eq!(read_burst(&mut fleet, QUEUE, &["a"; 100]), [10]);
-    assert_eq!(fleet.brokers[0].received("RPUSH"), 0);
+    assert_eq!(fleet.brokers[0].requeues(), 0);
 }
 
 #[test]

@@ -306,16 +306,17 @@ fn message_popped_after_a_stop_is_requeued_and_no_keys_are_left() {
 }
 
 #[test]
-fn unleased_message_is_sent_again_if_its_requeue_is_rejected_and_logged_if_unconfirmed() {
+fn unleased_message_is_sent_again_if_its_requeue_is_rejected_and_logged_if_never_confirmed() {
     for is_unconfirmed in [false, true] {
         let mut fleet = Fleet::new(1, None);
         fleet.read(QUEUE, options(false));
         fleet.is_blocked = true;
         fleet.brokers[0].push(QUEUE, &["a"]);
-        fleet.brokers[0].reject("RPUSH", if is_unconfirmed { "NOAUTH" } else { "BUSY" });
-        fleet.run(2500);
+        let requeue = format!("EVAL {}", scripts::PUSH_FRONT.code()).leak();
+        fleet.brokers[0].reject(requeue, if is_unconfirmed { "NOAUTH" } else { "BUSY" });
+        fleet.run(if is_unconfirmed { 305_000 } else { 2500 });
         fleet.is_blocked = false;
-        fleet.settle();
+        fleet.run(3000);
         assert_eq!(fleet.started.is_empty(), is_unconfirmed);
         assert_eq!(
             fleet.logged(LogCode::RequeueFailed),

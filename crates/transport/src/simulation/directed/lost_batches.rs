@@ -10,7 +10,8 @@ const COPIES: &str = "*:batch-copy";
 
 /// Reads a backlog of numbers until the batches have reached their full size.
 fn reading(queue: &str) -> Fleet {
-    let mut fleet = Fleet::new(1, None);
+    // The second broker stays empty. It answers, so that the first can be dropped.
+    let mut fleet = Fleet::new(2, None);
     fleet.brokers[0].execute("LPUSH", (queue, Vec::from_iter(0..BACKLOG)));
     let options = QueueOptions {
         concurrency: Some(2 * BACKLOG),
@@ -99,7 +100,7 @@ fn reset_at_any_moment_loses_at_most_one_message_and_repeats_none() {
 fn late_reply_or_late_script_loses_and_repeats_nothing() {
     for queue in [QUEUE, REPLY_QUEUE] {
         for direction in [Direction::FromBroker, Direction::ToBroker] {
-            // The connection is given up after about 2.5 s, and closed a minute later.
+            // The connection is given up after about 2.5 s, and closed minutes later.
             for time in [1000, 2500, 2600, 2700, 10_000] {
                 let mut fleet = reading(queue);
                 let server = Rc::clone(&fleet.brokers[0].server);
@@ -119,7 +120,7 @@ fn batch_is_restored_when_a_dropped_broker_returns() {
     fleet.brokers[0].set_frozen(true);
     fleet.report(address(0), Membership::Silent);
     fleet.run(90_000);
-    assert_eq!(fleet.states(), []);
+    assert_eq!(fleet.states(), [BrokerState::Ready]);
     fleet.brokers[0].set_frozen(false);
     fleet.report(address(0), Membership::Up);
     assert_eq!(finish(&mut fleet), 1);
@@ -147,4 +148,86 @@ fn reader_keeps_one_copy_and_none_once_it_is_idle_or_closed() {
         fleet.run(2000);
         assert_eq!(fleet.brokers[0].count_keys(COPIES), 0);
     }
+}
+
+#[test]
+fn reader_that_stops_during_a_stall_leaves_its_restore_behind_the_pop() {
+    let mut fleet = reading(QUEUE);
+    lose_reply(&mut fleet, QUEUE);
+    fleet.brokers[0].set_frozen(true);
+    fleet.request(Request::Close(0), 5000).unwrap();
+    // Nothing else gets through, as if the process had exited.
+    fleet.brokers[0].server.ignore_connections("writer");
+    fleet.brokers[0].set_frozen(false);
+    fleet.settle();
+    let waiting = fleet.brokers[0].list(QUEUE).len();
+    assert_eq!(fleet.started.len() + waiting, BACKLOG - 1);
+}
+
+#[test]
+fn reader_that_stops_at_any_moment_leaves_the_rest_in_order() {
+    for ticks in 0..4 {
+        let mut fleet = reading(QUEUE);
+        fleet.run(ticks * TICK);
+        fleet.request(Request::Close(0), 200).unwrap();
+        fleet.settle();
+        let rest = (fleet.started.len()..BACKLOG).map(|number| number.to_string());
+        assert_eq!(fleet.brokers[0].list(QUEUE), Vec::from_iter(rest));
+    }
+}
+
+#[test]
+fn destroy_waits_for_a_stalled_broker_to_take_back_a_batch_that_was_read_ahead_of() {
+    let mut fleet = Fleet::new(1, None);
+    fleet.brokers[0].execute("LPUSH", (QUEUE, Vec::from_iter(0..BACKLOG)));
+    let options = QueueOptions {
+        read_batch_size: 8,
+        ..options(false)
+    };
+    fleet.has_paced_messages = true;
+    fleet.read(QUEUE, options);
+    // Let Redis answer one more read, so that the next is the one that stalls.
+    let waiting = fleet.brokers[0].list(QUEUE).len();
+    fleet.is_blocked = true;
+    fleet.run(TICK);
+    assert!(fleet.brokers[0].list(QUEUE).len() < waiting);
+    (fleet.is_blocked, fleet.starts_per_batch) = (false, 0);
+    fleet.brokers[0].set_frozen(true);
+    fleet.settle();
+    let popped = BACKLOG - fleet.brokers[0].list(QUEUE).len();
+    assert!(popped > fleet.started.len());
+
+    fleet.request(Request::Close(0), 5000).unwrap();
+    let closing = fleet.begin(Request::CloseSender(1, ms(0)));
+    fleet.run(10_000);
+    assert_eq!(fleet.result(closing), None);
+    fleet.brokers[0].set_frozen(false);
+    fleet.settle();
+    assert_eq!(fleet.result(closing), Some(Ok(0)));
+    let waiting = fleet.brokers[0].list(QUEUE).len();
+    assert_eq!(fleet.started.len() + waiting, BACKLOG);
+}
+
+#[test]
+fn requeue_happens_once_whether_its_connection_breaks_before_or_after_redis_runs_it() {
+    for break_writer in [Server::ignore_connections, Server::mute_connections] {
+        let mut fleet = reading(QUEUE);
+        break_writer(&fleet.brokers[0].server, "writer");
+        fleet.is_blocked = true;
+        fleet.run(500);
+        fleet.brokers[0].server.close_connections("writer");
+        fleet.is_blocked = false;
+        assert_eq!(finish(&mut fleet), 0);
+        assert_eq!(fleet.logged(LogCode::RequeueFailed), 0);
+    }
+}
+
+#[test]
+fn shutdown_logs_a_requeue_that_it_cuts_short() {
+    let mut fleet = reading(QUEUE);
+    fleet.brokers[0].server.ignore_connections("writer");
+    fleet.starts_per_batch = 0;
+    fleet.settle();
+    fleet.shut_down(false);
+    assert_eq!(fleet.logged(LogCode::RequeueFailed), 1);
 }

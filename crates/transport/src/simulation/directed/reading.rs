@@ -108,7 +108,7 @@ fn blocked_event_loop_gives_its_messages_back_in_order() {
     let faults: [fn(&Redis); 3] = [
         |_| {},
         |redis| redis.set_full(true),
-        |redis| redis.reject("RPUSH", FORBIDDEN),
+        |redis| redis.reject("EVAL", FORBIDDEN),
     ];
     let backlog = Vec::from_iter("a b c d e f g h i j k l m n o p q r s t u v w x y z".split(' '));
     for has_leases in [false, true] {
@@ -209,7 +209,7 @@ fn frozen_broker_does_not_make_an_idle_process_hand_back_other_brokers_messages(
     fleet.brokers[1].push(QUEUE, &["a"]);
     fleet.run(100);
     assert_eq!(fleet.started_packets(), ["a"]);
-    assert_eq!(fleet.brokers[1].received("RPUSH"), 0);
+    assert_eq!(fleet.brokers[1].requeues(), 0);
 }
 
 #[test]
@@ -469,5 +469,20 @@ fn cpu_bound_queue_only_keeps_one_of_the_messages_that_arrive_together() {
         assert_eq!(fleet.started.len(), expected);
         fleet.settle();
         assert_eq!(fleet.started.len(), 2);
+    }
+}
+
+#[test]
+fn large_message_gets_time_to_reach_the_event_loop_before_it_is_requeued() {
+    for (bytes, requeues) in [(1000, 1), (10_000_000, 0)] {
+        let mut fleet = Fleet::with(1, RoutingConfig::default(), bytes);
+        fleet.report(address(0), Membership::Up);
+        fleet.read(QUEUE, options(false));
+        fleet.is_blocked = true;
+        fleet.brokers[0].push(QUEUE, &[&"x".repeat(bytes)]);
+        fleet.run(500);
+        assert_eq!(fleet.brokers[0].requeues(), requeues);
+        fleet.run(2000);
+        assert_eq!(fleet.brokers[0].requeues(), 1);
     }
 }

@@ -216,7 +216,10 @@ fn random_command(random: &mut Rng) -> Cmd {
     match random.u8(..32) {
         0..3 => command("LPUSH", (list, packet, other_packet)),
         3 => command("RPUSH", (list, packet, other_packet)),
-        4 => PUSH_FRONT.eval((list, "q:never-written"), (packet, other_packet)),
+        4 => PUSH_FRONT.eval(
+            ("q", "q:marker", "q:never-written"),
+            (3_600_000, packet, other_packet),
+        ),
         5 => command("RPOP", (list, random.bool().then_some(count))),
         6 => command("LMOVE", (list, lease, end, other_end)),
         7 => command("LLEN", list),

@@ -171,13 +171,14 @@ fn lease_more_fills_leases_in_order_up_to_the_byte_limit() {
 }
 
 #[test]
-fn push_front_puts_messages_ahead_of_the_backlog() {
+fn push_front_puts_messages_ahead_of_the_backlog_once() {
     let fixture = Fixture::start();
     let mut redis = fixture.connect();
     redis.call("LPUSH", ("q", "c"));
 
-    let push = PUSH_FRONT.eval(("q", "scratch"), ("b", "a"));
-    assert_eq!(redis.run_while_full(&push), "3");
+    let push = PUSH_FRONT.eval(("q", "marker", "scratch"), (60_000, "b", "a"));
+    assert_eq!(redis.run_while_full(&push), "2");
+    assert_eq!(redis.run_while_full(&push), "0");
     assert_eq!(redis.list("q"), "[c b a]");
 }
 

@@ -10,30 +10,31 @@
 //! - If the script's *reply* is late, the reader ignores it once the restore has begun.
 //! - If the *script* is late, it finds the marker that the restore left in its key, and pops
 //!   nothing.
+//!
+//! A reader that stops can't count on being around for its reply, since the broker may have stalled.
+//! It writes the restore right behind the script, so that Redis runs either both or neither.
 
+use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use imqueue_common::Level;
 use imqueue_redis::keys::{batch_copy_key, scratch_key};
 use redis::Cmd;
-use tokio::time::{Instant, sleep};
 use tracing::debug;
 
+use super::Reader;
 use super::watch::{CopyKeys, ReadWatch};
-use super::{REJECTED_POP_DELAY, Reader};
-use crate::api::log_code::LogCode;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::receiver::{Link, Receiver};
 use crate::scripts::{POP_MORE, RESTORE_BATCH};
 use crate::system::random;
+use crate::tasks::put_back::{MARKER_TTL_MS, PutBack, RETRY_TIME};
 
-/// How long a copy lasts if its reader can't reach the broker. It outlasts a restart or a brief
-/// partition, and only a process that's killed during a backlog leaves one behind.
-const COPY_TTL: Duration = Duration::from_secs(300);
+/// How long a copy lasts if its reader can't reach the broker. Only a process that's killed during a
+/// backlog leaves one behind.
+const COPY_TTL: Duration = RETRY_TIME;
 
 /// Once messages are this large, each gets a key of its own. Lua hashes every byte of a new string,
 /// so packing them into one would double the cost of a read.
@@ -66,6 +67,28 @@ impl Reader {
         self.spent_copy.as_ref().map_or(&[], |_| reply.items())
     }
 
+    /// Sends the restore behind the unanswered script, if there is one.
+    pub(super) fn begin_restore(&mut self) {
+        if !self.is_restoring
+            && let Some(keys) = &*self.watch.unanswered_copy.borrow()
+        {
+            self.connection
+                .send(&restore_command(&self.deliverer.receiver.queue, keys));
+            self.is_restoring = true;
+        }
+    }
+
+    /// Returns whether such a restore has put the batch back. Call this after the script's reply.
+    pub(super) async fn finish_restore(&mut self) -> io::Result<bool> {
+        let is_restored = self.is_restoring && self.reply(Duration::ZERO).await?.error().is_none();
+        self.is_restoring = false;
+        if is_restored {
+            // The script has run, so the marker isn't needed.
+            self.spent_copy = self.watch.unanswered_copy.take().map(|keys| keys.new);
+        }
+        Ok(is_restored)
+    }
+
     /// Deletes the last copy when there's no next read to do it. If this fails, the copy expires.
     pub(super) fn delete_spent_copy(&mut self) {
         if let Some(keys) = self.spent_copy.take() {
@@ -82,48 +105,26 @@ pub(super) fn restore_if_unanswered(
     link: &Link,
     watch: &Rc<ReadWatch>,
 ) {
-    if watch.unanswered_copy.borrow().is_some() {
-        let (shared, watch) = (Rc::clone(context), Rc::clone(watch));
-        let (queue, endpoint) = (
-            Rc::clone(&receiver.queue),
-            Arc::clone(&link.broker.endpoint),
-        );
-        context.spawn_once(async move { restore(&shared, &queue, &endpoint, &watch).await });
+    if watch.unanswered_copy.borrow().is_none() {
+        return;
     }
+    let put_back = PutBack::new(context, receiver, &link.broker, 0);
+    let (shared, watch) = (Rc::clone(context), Rc::clone(watch));
+    let (queue, broker) = (Rc::clone(&receiver.queue), Rc::clone(&link.broker));
+    context.spawn_once(async move {
+        let mut claimed = None;
+        let script = || {
+            // Claim the batch as late as possible. Until then, the old connection may deliver it.
+            claimed = claimed.take().or_else(|| watch.unanswered_copy.take());
+            Some(restore_command(&queue, claimed.as_ref()?))
+        };
+        // If scripts are forbidden, the read took no batch.
+        if let Some(Reply::Integer(count)) = put_back.keep_trying(&shared, script).await {
+            debug!(broker = %broker.endpoint, queue = &*queue, messages = count, "batch restored");
+        }
+    });
 }
 
-/// Keeps trying until the copy has expired, since a broker that's dropped may return with its data.
-async fn restore(context: &Context, queue: &str, endpoint: &str, watch: &ReadWatch) {
-    let expires_at = Instant::now() + COPY_TTL;
-    let mut claimed = None;
-    while Instant::now() < expires_at {
-        let attempt = Rc::clone(&context.restores);
-        if let Some(broker) = context.broker_at(endpoint)
-            && broker.connected(context).await
-        {
-            // Claim the batch as late as possible. Until then, the old connection may deliver it.
-            claimed = claimed.or_else(|| watch.unanswered_copy.take());
-            let Some(CopyKeys { new, spent }) = &claimed else {
-                return;
-            };
-            let args = (COPY_TTL.as_millis() as u64, new.len() - 1);
-            let script = RESTORE_BATCH.eval((queue, new, spent), args);
-            match broker.replied(context, &script).await {
-                Some(Reply::Integer(count)) => {
-                    return debug!(broker = %endpoint, queue, messages = count, "batch restored");
-                }
-                // If scripts are forbidden, the read took no batch.
-                Some(reply) if reply.is_forbidden() => return,
-                Some(Reply::Error(error)) => {
-                    let problem = format!(
-                        "a batch from {queue} got no reply, and cannot be restored yet: {error}"
-                    );
-                    context.log_about(&broker, Level::Warn, LogCode::PopUnanswered, problem);
-                }
-                _ => {}
-            }
-        }
-        drop(attempt);
-        sleep(REJECTED_POP_DELAY).await;
-    }
+fn restore_command(queue: &str, CopyKeys { new, spent }: &CopyKeys) -> Cmd {
+    RESTORE_BATCH.eval((queue, new, spent), (MARKER_TTL_MS, new.len() - 1))
 }

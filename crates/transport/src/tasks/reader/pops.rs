@@ -64,6 +64,7 @@ impl Reader {
         if uses_rpop || uses_script {
             let rest = self.reply(Duration::ZERO).await?;
             let items = match uses_script {
+                true if self.finish_restore().await? => &[],
                 true => self.claim_batch(&rest),
                 false => rest.items(),
             };

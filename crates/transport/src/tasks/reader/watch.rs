@@ -74,7 +74,7 @@ pub(super) async fn warn_lost_pop(
         receiver.queue,
         closed_by
             .as_deref()
-            .unwrap_or("the connection has been silent for a minute")
+            .unwrap_or("the connection has been silent for five minutes")
     );
     context.log_about(&link.broker, Level::Warn, LogCode::PopUnanswered, problem);
 }

@@ -1,0 +1,71 @@
+//! Waits for a reply on a reader's connection.
+
+use std::future::poll_fn;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use redis::Cmd;
+use tokio::time::{Instant, timeout};
+
+use super::Reader;
+use crate::client::resp::Reply;
+
+impl Reader {
+    /// Waits for the next reply, which may block in Redis for `block_time`.
+    ///
+    /// If the queue stops meanwhile, the process may exit before a stalled broker replies. So the
+    /// messages that have no lease start going back without waiting for that.
+    pub(super) async fn reply(&mut self, block_time: Duration) -> io::Result<Reply> {
+        let has_batch = self.running.is_some() || self.watch.unanswered_copy.borrow().is_some();
+        if has_batch && !self.has_leases && !self.deliverer.receiver.is_reply_queue {
+            let receiver = Rc::clone(&self.deliverer.receiver);
+            let reply = self.watched_reply(block_time);
+            if let Some(reply) = receiver.closed.run_until_cancelled(reply).await {
+                return reply;
+            }
+            self.begin_restore();
+            // A prompt reply keeps the messages in order, since both batches go back together.
+            let limit = self.deliverer.context.settings.routing.slow_after;
+            if let Ok(reply) = timeout(limit, self.watched_reply(block_time)).await {
+                return reply;
+            }
+            self.settle_in_background();
+        }
+        self.watched_reply(block_time).await
+    }
+
+    fn settle_in_background(&mut self) {
+        if let Some((offer, _)) = self.running.take() {
+            let deliverer = self.deliverer.clone();
+            self.deliverer.context.spawn_once(async move {
+                deliverer.settle(offer, None, async || Vec::new()).await;
+            });
+        }
+    }
+
+    /// Extends the watch's deadline whenever bytes arrive. This is cancel safe.
+    async fn watched_reply(&mut self, block_time: Duration) -> io::Result<Reply> {
+        let connection = &mut self.connection;
+        let watch = &self.watch;
+        let timeout = block_time + self.deliverer.context.settings.routing.read_timeout;
+        let mut received = None;
+        let reply = poll_fn(|task_context| {
+            let poll = connection.poll_reply(task_context);
+            if poll.is_pending()
+                && received.replace(connection.received) != Some(connection.received)
+            {
+                watch.deadline.set(Some(Instant::now() + timeout));
+            }
+            poll
+        });
+        let reply = reply.await;
+        watch.deadline.set(None);
+        reply
+    }
+
+    pub(super) async fn ask(&mut self, command: &Cmd) -> io::Result<Reply> {
+        self.connection.send(command);
+        self.reply(Duration::ZERO).await
+    }
+}
