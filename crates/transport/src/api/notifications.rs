@@ -17,6 +17,9 @@ use crate::Notification;
 /// matches the size of a full write, so the calls triggered by one batch fill the next write.
 const CALLBACKS_PER_BATCH: usize = 64;
 
+/// The memory that an event or a reply takes on top of its payload: a handle, and a heap header.
+const EVENT_OVERHEAD: usize = size_of::<Bytes>() + 16;
+
 struct Replies {
     notification: Notification,
     /// How many other notifications came first. A reply must never overtake them, because rpc only
@@ -104,7 +107,7 @@ fn fill_batch(
 }
 
 fn charged_bytes(payload: &Bytes) -> usize {
-    size_of::<Notification>() + payload.len()
+    EVENT_OVERHEAD + payload.len()
 }
 
 fn reply_bytes(notification: &Notification) -> usize {

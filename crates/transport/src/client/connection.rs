@@ -400,6 +400,12 @@ impl Connection {
         }
     }
 
+    /// Writes what the socket takes right now, for an owner that isn't reading. The next read finds
+    /// any error.
+    pub(crate) fn flush_now(&mut self) {
+        let _ = self.poll_flush(&mut task::Context::from_waker(task::Waker::noop()));
+    }
+
     fn poll_flush(&mut self, task_context: &mut task::Context<'_>) -> Poll<io::Result<()>> {
         let writing = self.poll_write(task_context)?;
         ready!(Pin::new(&mut self.stream).poll_flush(task_context))?;
@@ -422,10 +428,12 @@ impl Connection {
 }
 
 /// Whether a subscription's reply comes on top of the one per command. That's an event, or the
-/// confirmation of a SUBSCRIBE's second channel.
+/// confirmation of a SUBSCRIBE's second channel. That's the spare one, whose name isn't UTF-8.
 fn is_push(reply: &Reply) -> bool {
     match reply.items() {
-        [kind, _, Reply::Integer(2..)] => kind.as_str() == Some("subscribe"),
+        [kind, channel, Reply::Integer(_)] => {
+            kind.as_str() == Some("subscribe") && channel.as_str().is_none()
+        }
         items => items.first().and_then(Reply::as_str) == Some("message"),
     }
 }

@@ -6,7 +6,8 @@
 //! waits until one of these happens:
 //!
 //! - The events before it arrive.
-//! - Its own second copy arrives, or it has none. Its brokers then have nothing older left.
+//! - Its own second copy arrives, or it has none, and one of them came through the same broker as
+//!   the last event that was delivered. That broker then has nothing older left.
 //! - The stream makes no progress for a while.
 //!
 //! In the last two cases, the events that it skips are still delivered if they turn up later.
@@ -20,6 +21,7 @@ use bytes::Bytes;
 
 use super::id::EventId;
 use crate::leases::recent::RecentMap;
+use crate::routing::BrokerId;
 
 /// How many runs of skipped events a stream remembers. Each one takes a fault on two brokers.
 const MAX_GAPS: usize = 8;
@@ -29,6 +31,15 @@ const EVENT_OVERHEAD: usize = 600;
 
 /// A receiver and a stream. Two queues that subscribe to the same channel each get every event.
 type Key = (u32, u64);
+
+/// What became of one copy of an event.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Arrival {
+    Delivered,
+    Early,
+    /// Another copy came first.
+    Duplicate,
+}
 
 #[derive(Default)]
 pub(crate) struct Inbox {
@@ -46,52 +57,67 @@ struct Stream {
     /// Every lower number has been delivered, except for those in `gaps`.
     next: u64,
     gaps: Vec<Range<u64>>,
+    /// The broker that the newest delivered event came through.
+    source: Option<BrokerId>,
 }
 
 #[derive(Default)]
 struct Early {
-    events: BTreeMap<u64, Bytes>,
+    events: BTreeMap<u64, (BrokerId, Bytes)>,
     /// The time since the stream last made progress.
     waited: Duration,
 }
 
 impl Inbox {
-    /// Takes one copy of an event, and returns whether it has to wait.
+    /// Takes the copy of an event that came through the broker `source`.
     ///
     /// `is_subscribing` is whether `subscribe()` is still pending. A stream that's first seen then
     /// starts with that event, since the ones before it predate the subscription.
-    pub(crate) fn receive(&mut self, receiver: u32, payload: &[u8], is_subscribing: bool) -> bool {
+    pub(crate) fn receive(
+        &mut self,
+        receiver: u32,
+        source: BrokerId,
+        payload: &[u8],
+        is_subscribing: bool,
+    ) -> Arrival {
         // We copy what we keep, since a payload may pin a much larger buffer.
         let Some((event, id)) = EventId::split(payload) else {
             self.ready.push((receiver, Bytes::copy_from_slice(payload)));
-            return false;
+            return Arrival::Delivered;
         };
         let key = (receiver, id.stream);
         let stream = self.streams.get_or_insert_with(key, || Stream {
             next: if is_subscribing { id.number } else { 0 },
-            gaps: Vec::new(),
+            ..Stream::default()
         });
         if id.number <= stream.next {
             let is_next = id.number == stream.next;
-            if stream.record(id.number) {
-                self.ready.push((receiver, Bytes::copy_from_slice(event)));
+            if !stream.record(id.number, source) {
+                return Arrival::Duplicate;
             }
+            self.ready.push((receiver, Bytes::copy_from_slice(event)));
             if is_next {
                 self.release(key, id.number);
             }
-            return false;
+            return Arrival::Delivered;
         }
         let events = &mut self.early.entry(key).or_default().events;
         let is_first_copy = !events.contains_key(&id.number);
-        if is_first_copy {
-            events.insert(id.number, Bytes::copy_from_slice(event));
+        let (first_source, _) = events.entry(id.number).or_insert_with(|| {
             self.early_bytes += EVENT_OVERHEAD + event.len();
-        }
-        let has_to_wait = is_first_copy && id.has_copies;
-        if !has_to_wait {
+            (source, Bytes::copy_from_slice(event))
+        });
+        let is_last_copy = !is_first_copy || !id.has_copies;
+        let sources = [*first_source, source];
+        let is_released = is_last_copy && stream.source.is_none_or(|last| sources.contains(&last));
+        if is_released {
             self.release(key, id.number);
         }
-        has_to_wait
+        match (is_first_copy, is_released) {
+            (false, _) => Arrival::Duplicate,
+            (true, true) => Arrival::Delivered,
+            (true, false) => Arrival::Early,
+        }
     }
 
     /// The memory that early events take up.
@@ -136,9 +162,9 @@ impl Inbox {
         while let Some(oldest) = early.events.first_entry()
             && *oldest.key() <= last.max(stream.next)
         {
-            let (number, event) = oldest.remove_entry();
+            let (number, (source, event)) = oldest.remove_entry();
             self.early_bytes -= EVENT_OVERHEAD + event.len();
-            if stream.record(number) {
+            if stream.record(number, source) {
                 self.ready.push((key.0, event));
             }
         }
@@ -151,11 +177,12 @@ impl Inbox {
 
 impl Stream {
     /// Marks an event as delivered. Returns `false` if it already was.
-    fn record(&mut self, number: u64) -> bool {
+    fn record(&mut self, number: u64, source: BrokerId) -> bool {
         if number >= self.next {
             self.gaps
                 .extend((number > self.next).then_some(self.next..number));
             self.next = number + 1;
+            self.source = Some(source);
         } else if let Some(index) = self.gaps.iter().position(|gap| gap.contains(&number)) {
             let Range { start, end } = self.gaps[index];
             let rest = [start..number, number + 1..end].into_iter();

@@ -2,16 +2,19 @@
 //!
 //! A *stream* is one transport's events on one channel. The publisher numbers them (`channels.rs`)
 //! and appends that ID to each payload (`id.rs`). The subscriber uses it to drop the extra copies
-//! and restore the order (`inbox.rs`). See docs/protocol.md#events for the format.
+//! and restore the order (`inbox.rs`). `lag.rs` tells when it can't afford the extra copies. See
+//! docs/protocol.md#events for the format.
 
 mod channels;
 mod id;
 mod inbox;
+mod lag;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use channels::{Channel, Channels};
-pub(crate) use inbox::Inbox;
+pub(crate) use inbox::{Arrival, Inbox};
+pub(crate) use lag::Lag;
 
 /// Returns the channel for an event's *spare* copy, which stock subscribers don't listen to.
 ///

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::id::EventId;
-use super::{Channels, Inbox, spare_channel};
+use super::{Arrival, Channels, Inbox, Lag, spare_channel};
 
 const TICK: Duration = Duration::from_millis(50);
 const LIMIT: Duration = Duration::from_millis(300);
@@ -25,7 +25,7 @@ fn take(inbox: &mut Inbox) -> Vec<u64> {
 /// Receives one copy of each of these events, and returns those that are delivered.
 fn receive(inbox: &mut Inbox, numbers: &[u64]) -> Vec<u64> {
     for number in numbers {
-        inbox.receive(1, &payload(7, *number, true), false);
+        inbox.receive(1, 0, &payload(7, *number, true), false);
     }
     take(inbox)
 }
@@ -56,8 +56,8 @@ fn events_without_an_id_are_delivered_unchanged_every_time() {
     let marked = format!("1\r\t\r{}x", " ".repeat(48));
     for event in padded.iter().chain([&marked, &String::new()]) {
         let mut inbox = Inbox::default();
-        inbox.receive(1, event.as_bytes(), false);
-        inbox.receive(1, event.as_bytes(), false);
+        inbox.receive(1, 0, event.as_bytes(), false);
+        inbox.receive(1, 0, event.as_bytes(), false);
         assert_eq!(inbox.ready, vec![(1, event.clone().into()); 2]);
     }
 }
@@ -66,7 +66,7 @@ fn events_without_an_id_are_delivered_unchanged_every_time() {
 fn each_receiver_gets_one_copy_of_each_streams_event() {
     let mut inbox = Inbox::default();
     for (receiver, stream) in [(1, 7), (2, 7), (1, 8)].repeat(3) {
-        inbox.receive(receiver, &payload(stream, 0, true), false);
+        inbox.receive(receiver, 0, &payload(stream, 0, true), false);
     }
     let receivers = inbox.ready.iter().map(|(receiver, _)| *receiver);
     assert_eq!(Vec::from_iter(receivers), [1, 2, 1]);
@@ -86,7 +86,8 @@ fn early_events_wait_for_the_ones_before_them() {
 fn early_event_stops_waiting_once_no_copy_of_it_is_left_to_arrive() {
     let mut inbox = Inbox::default();
     assert_eq!(receive(&mut inbox, &[5, 6, 8, 5]), [5, 6]);
-    assert!(!inbox.receive(1, &payload(7, 10, false), false));
+    let arrival = inbox.receive(1, 0, &payload(7, 10, false), false);
+    assert_eq!(arrival, Arrival::Delivered);
     assert_eq!(take(&mut inbox), [8, 10]);
 }
 
@@ -123,7 +124,7 @@ fn only_the_newest_gaps_are_remembered() {
 #[test]
 fn new_subscriber_starts_with_the_first_event_that_it_sees() {
     let mut inbox = Inbox::default();
-    inbox.receive(1, &payload(7, 500, true), true);
+    inbox.receive(1, 0, &payload(7, 500, true), true);
     assert_eq!(receive(&mut inbox, &[498, 499, 501]), [500, 501]);
 }
 
@@ -143,7 +144,7 @@ fn late_copy_is_recognized_after_any_number_of_events_on_10000_channels() {
     for is_late in [false, true] {
         for number in 0..20 {
             for receiver in 0..10_000 {
-                inbox.receive(receiver, &payload(7, number, true), false);
+                inbox.receive(receiver, 0, &payload(7, number, true), false);
             }
         }
         assert_eq!(take(&mut inbox).len(), if is_late { 0 } else { 200_000 });
@@ -155,8 +156,8 @@ fn busy_streams_are_remembered_while_idle_ones_are_forgotten() {
     let (mut inbox, mut channels) = (Inbox::default(), Channels::default());
     let mut publish = |channel: &str| {
         let id = channels.get(channel).next_id(true);
-        let is_early = inbox.receive(1, &payload(id.stream, id.number, true), false);
-        assert!(!is_early);
+        let arrival = inbox.receive(1, 0, &payload(id.stream, id.number, true), false);
+        assert_eq!(arrival, Arrival::Delivered);
         id.number
     };
     publish("idle");
@@ -167,4 +168,52 @@ fn busy_streams_are_remembered_while_idle_ones_are_forgotten() {
         }
     }
     assert_eq!(publish("idle"), 0);
+}
+
+#[test]
+fn early_event_keeps_waiting_if_all_of_its_copies_came_through_other_brokers() {
+    let mut inbox = Inbox::default();
+    assert_eq!(receive(&mut inbox, &[0]), [0]);
+    let arrivals = [1, 2].map(|broker| inbox.receive(1, broker, &payload(7, 2, true), false));
+    assert_eq!(arrivals, [Arrival::Early, Arrival::Duplicate]);
+    assert_eq!(receive(&mut inbox, &[1]), [1, 2]);
+}
+
+/// Returns a connection whose first PING took 400 ms, and which sends another after one second.
+fn distant_connection() -> Lag {
+    let mut lag = Lag::new(LIMIT);
+    assert!(lag.needs_ping() && lag.begin_ping(Duration::ZERO));
+    lag.on_reply(Duration::from_millis(400));
+    assert!(!lag.needs_ping() && lag.begin_ping(Duration::from_secs(1)));
+    lag
+}
+
+#[test]
+fn connection_is_behind_if_new_events_delay_a_ping_or_pile_up_ahead_of_it() {
+    for (sizes, is_new, ms, is_behind) in [
+        (&[1, 1][..], true, 1650, false),
+        (&[1, 1], true, 1750, true),
+        (&[1, 1], false, 9000, false),
+        (&[100_000_000], true, 9000, false),
+        (&[100_000_000, 1], true, 1001, false),
+        (&[1, 9_000_000], true, 1001, true),
+    ] {
+        let mut lag = distant_connection();
+        for bytes in sizes {
+            lag.on_event(*bytes, is_new, Duration::from_millis(ms));
+        }
+        assert_eq!(lag.is_behind, is_behind, "{sizes:?} at {ms} ms");
+    }
+}
+
+#[test]
+fn connection_has_caught_up_once_a_ping_is_well_within_the_limit() {
+    let mut lag = distant_connection();
+    for (replied_at, is_behind) in [(1800, true), (2400, true), (2900, false)] {
+        let now = Duration::from_millis(replied_at);
+        (0..2).for_each(|_| lag.on_event(1, true, now));
+        lag.on_reply(now);
+        assert_eq!((lag.is_behind, lag.needs_ping()), (is_behind, is_behind));
+        lag.begin_ping(now);
+    }
 }

@@ -126,7 +126,7 @@ impl Receiver {
                     link.is_reading.set(false);
                     reason
                 }
-                (Ok((connection, reply)), ReceiverKind::Subscriber(_)) => {
+                (Ok((connection, reply)), ReceiverKind::Subscriber(channel)) => {
                     if reply.error().is_none() && mem::replace(has_subscribed, true) {
                         let problem = format!(
                             "the subscription to {} was interrupted and has been restored. \
@@ -140,7 +140,7 @@ impl Receiver {
                             problem,
                         );
                     }
-                    subscription::listen(context, self, link, connection, &reply)
+                    subscription::listen(context, self, link, channel, connection, &reply)
                         .await
                         .to_owned()
                 }

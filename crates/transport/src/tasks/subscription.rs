@@ -1,18 +1,23 @@
 //! Listens for a channel's events, and for their spare copies, on one broker.
+//!
+//! Spares double a subscriber's traffic, and Redis disconnects one that falls too far behind. So
+//! while any subscription's link or the event loop has a backlog, they all leave their spare channels.
 
 use std::io;
+use std::rc::Rc;
 use std::time::Duration;
 
-use redis::cmd;
+use redis::{Cmd, cmd};
 use tokio::select;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
 
 use crate::Notification;
 use crate::broker::Broker;
 use crate::client::connection::{Connection, HANDSHAKE_TIMEOUT, command, within};
 use crate::client::resp::Reply;
 use crate::context::Context;
-use crate::events::{Inbox, spare_channel};
+use crate::events::{Arrival, Inbox, Lag, spare_channel};
 use crate::receiver::{Link, Receiver};
 
 /// How often an idle subscription is pinged, since nothing else would reveal a broken connection.
@@ -22,8 +27,13 @@ const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// short.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// We stop reading while this much is waiting for the event loop, which leaves the rest in Redis.
-const MAX_UNTAKEN_BYTES: usize = 32_000_000;
+/// We stop reading while this much per broker is waiting for the event loop. Core spreads its events
+/// over the brokers, so each one holds some for it: 32 MiB in Redis, plus the socket's buffers.
+const MAX_UNTAKEN_BYTES_PER_BROKER: usize = 40_000_000;
+
+/// The event loop is behind from when this much is waiting for it, until only that much is.
+const BEHIND_BYTES: usize = 16_000_000;
+const CAUGHT_UP_BYTES: usize = 1_000_000;
 
 /// A connection that delivers early events isn't read while this much is waiting for older ones.
 const MAX_EARLY_BYTES: usize = 8_000_000;
@@ -37,7 +47,7 @@ pub(crate) async fn open(
     role: &str,
     channel: &str,
 ) -> io::Result<(Connection, Reply)> {
-    let both = command("SUBSCRIBE", (channel, spare_channel(channel)));
+    let both = subscribe_to_both(channel);
     let (mut connection, mut reply) = broker.connect(context, queue, role, &both).await?;
     if reply.is_forbidden() {
         connection.send(&command("SUBSCRIBE", channel));
@@ -47,6 +57,10 @@ pub(crate) async fn open(
         }
     }
     Ok((connection, reply))
+}
+
+fn subscribe_to_both(channel: &str) -> Cmd {
+    command("SUBSCRIBE", (channel, spare_channel(channel)))
 }
 
 pub(crate) fn warn_spare_forbidden(context: &Context, broker: &Broker) {
@@ -70,7 +84,8 @@ pub(crate) async fn listen(
     context: &Context,
     receiver: &Receiver,
     link: &Link,
-    mut connection: Connection,
+    channel: &str,
+    connection: Connection,
     subscribed: &Reply,
 ) -> &'static str {
     if let Some(error) = subscribed.error() {
@@ -85,78 +100,180 @@ pub(crate) async fn listen(
         });
         return "Redis rejected the subscription";
     }
-    let listening = async {
-        loop {
-            let received = connection.received;
-            if timeout(
-                PING_INTERVAL,
-                forward(context, receiver, link, &mut connection),
-            )
-            .await
-            .is_ok()
-            {
-                return;
-            }
-            if connection.received == received
-                && !is_alive(context, receiver, link, &mut connection).await
-            {
-                return;
-            }
-        }
+    let mut subscription = Subscription {
+        context,
+        receiver,
+        link,
+        channel,
+        connection,
+        spare: Spare::Unconfirmed,
+        lag: Lag::new(context.settings.routing.slow_after),
+        lagging: None,
     };
-    if receiver.run_until_closed(link, listening).await.is_some() {
+    if receiver
+        .run_until_closed(link, subscription.run())
+        .await
+        .is_some()
+    {
         return "the connection was closed, or did not answer a PING";
     }
     if link.redis_lost.is_cancelled() {
         return "the broker was dropped";
     }
-    connection.send(&cmd("QUIT"));
-    let last_events = forward(context, receiver, link, &mut connection);
+    subscription.connection.send(&cmd("QUIT"));
+    let last_events = async {
+        while let Ok(reply) = subscription.connection.reply().await {
+            subscription.on_reply(&reply);
+        }
+    };
     timeout(CLOSE_TIMEOUT, last_events).await.ok();
     "the subscription was closed"
 }
 
-/// Pings a subscription. Returns `false` if its connection is closed, or stays silent even though
-/// the writer gets replies.
-async fn is_alive(
-    context: &Context,
-    receiver: &Receiver,
-    link: &Link,
-    connection: &mut Connection,
-) -> bool {
-    let received = connection.received;
-    let limit = context.settings.routing.read_timeout;
-    connection.send(&cmd("PING"));
-    if timeout(limit, forward(context, receiver, link, connection))
-        .await
-        .is_ok()
-    {
-        return false;
-    }
-    if connection.received > received || is_behind(context) || has_too_many_early(context) {
-        return true;
-    }
-    select! {
-        biased;
-        () = forward(context, receiver, link, connection) => false,
-        () = link.broker.replied_and_grace_passed(context) => connection.received > received,
-    }
+/// Whether a connection listens on its spare channel.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Spare {
+    /// Redis has yet to confirm it, and never will if an ACL forbids it.
+    Unconfirmed,
+    Joined,
+    Left,
 }
 
-/// Forwards events to the user until the connection closes.
-async fn forward(context: &Context, receiver: &Receiver, link: &Link, connection: &mut Connection) {
-    let interval = context.settings.routing.tick_interval;
-    while let Ok(reply) = connection.reply().await {
+struct Subscription<'a> {
+    context: &'a Context,
+    receiver: &'a Receiver,
+    link: &'a Link,
+    channel: &'a str,
+    connection: Connection,
+    spare: Spare,
+    lag: Lag,
+    /// A clone of [`Context::lagging_subscriptions`], while this connection has a backlog.
+    lagging: Option<Rc<()>>,
+}
+
+impl Subscription<'_> {
+    /// Returns once the connection is closed or broken.
+    async fn run(&mut self) {
+        loop {
+            let received = self.connection.received;
+            let is_closed = timeout(PING_INTERVAL, self.forward()).await.is_ok();
+            if is_closed || (self.connection.received == received && !self.is_alive().await) {
+                return;
+            }
+        }
+    }
+
+    /// Pings the broker. Returns `false` if the connection is closed, or stays silent even though the
+    /// writer gets replies.
+    async fn is_alive(&mut self) -> bool {
+        let Self { context, link, .. } = *self;
+        let config = &context.settings.routing;
+        let received = self.connection.received;
+        self.ping();
+        if timeout(config.read_timeout, self.forward()).await.is_ok() {
+            return false;
+        }
+        if self.connection.received > received || is_full(context) || has_too_many_early(context) {
+            return true;
+        }
+        select! {
+            biased;
+            () = self.forward() => false,
+            // After an outage, the events that were published meanwhile are about to be retransmitted.
+            () = link.broker.replied_and_grace_passed(context) => {
+                self.connection.received > received || context.is_silence_excused()
+            }
+        }
+    }
+
+    fn ping(&mut self) {
+        if self.lag.begin_ping(self.context.started_at.elapsed()) {
+            self.connection.send(&cmd("PING"));
+        }
+    }
+
+    /// Forwards events to the user until the connection closes.
+    async fn forward(&mut self) {
+        let context = self.context;
+        let interval = context.settings.routing.tick_interval;
+        while let Ok(reply) = self.next_reply().await {
+            let is_early = self.on_reply(&reply);
+            while is_early && has_too_many_early(context) {
+                sleep(interval).await;
+            }
+            while is_full(context) {
+                inbox(context, Inbox::on_paused);
+                self.update_spare();
+                self.connection.flush_now();
+                sleep(interval).await;
+            }
+        }
+    }
+
+    /// Meanwhile, watches for the subscriber to catch up.
+    async fn next_reply(&mut self) -> io::Result<Reply> {
+        let config = &self.context.settings.routing;
+        let mut silence = Silence::new(&self.connection);
+        loop {
+            if self.lag.needs_ping() {
+                self.ping();
+            }
+            self.update_spare();
+            if self.spare != Spare::Left && !self.lag.is_behind {
+                return self.connection.reply().await;
+            }
+            if let Ok(reply) = timeout(config.tick_interval, self.connection.reply()).await {
+                return reply;
+            }
+            // A broker that has gone silent takes up none of the link.
+            self.lag.is_behind &= silence.of(&self.connection) < config.hung_after;
+        }
+    }
+
+    /// Leaves the spare channel if the subscriber is behind, and joins it again if not.
+    fn update_spare(&mut self) {
+        let context = self.context;
+        self.lagging = (self.lag.is_behind).then(|| Rc::clone(&context.lagging_subscriptions));
+        let is_behind = |limit| {
+            Rc::strong_count(&context.lagging_subscriptions) > 1
+                || context.mailbox.event_bytes() > limit
+        };
+        let (command, next) = match self.spare {
+            Spare::Joined if is_behind(BEHIND_BYTES) => (
+                command("UNSUBSCRIBE", spare_channel(self.channel)),
+                Spare::Left,
+            ),
+            // Name both channels, since the connection expects the spare's confirmation as an extra.
+            Spare::Left if !is_behind(CAUGHT_UP_BYTES) => {
+                (subscribe_to_both(self.channel), Spare::Joined)
+            }
+            _ => return,
+        };
+        let (broker, has_left) = (&self.link.broker.endpoint, next == Spare::Left);
+        debug!(%broker, queue = %self.receiver.queue, has_left, "spare channel changed");
+        self.connection.send(&command);
+        self.spare = next;
+    }
+
+    /// Returns whether it's an event that has to wait for earlier ones.
+    fn on_reply(&mut self, reply: &Reply) -> bool {
+        let Self {
+            context,
+            receiver,
+            link,
+            ..
+        } = *self;
+        let now = context.started_at.elapsed();
         match reply.items() {
             [kind, _, Reply::String(payload)] if kind.as_str() == Some("message") => {
                 let is_subscribing =
                     !receiver.has_opened.get() || !context.discovery_finished.is_cancelled();
-                let is_early = inbox(context, |inbox| {
-                    inbox.receive(receiver.id, payload, is_subscribing)
+                let arrival = inbox(context, |inbox| {
+                    inbox.receive(receiver.id, link.broker.id, payload, is_subscribing)
                 });
-                while is_early && has_too_many_early(context) {
-                    sleep(interval).await;
-                }
+                self.lag
+                    .on_event(payload.len(), arrival != Arrival::Duplicate, now);
+                return arrival == Arrival::Early;
             }
             [_, channel, Reply::TooLarge(bytes)] => context.log_too_large(
                 &link.broker,
@@ -166,17 +283,44 @@ async fn forward(context: &Context, receiver: &Receiver, link: &Link, connection
                 // Only the original counts, and a spare's channel isn't UTF-8.
                 channel.as_str().is_some().into(),
             ),
-            _ => {}
+            // The first channel's confirmation came with the handshake.
+            [_, _, Reply::Integer(_)] if self.spare == Spare::Unconfirmed => {
+                self.spare = Spare::Joined
+            }
+            [_, _, Reply::Integer(_)] => {}
+            // It's an error if an ACL forbids PING.
+            _ => self.lag.on_reply(now),
         }
-        while is_behind(context) {
-            inbox(context, Inbox::on_paused);
-            sleep(interval).await;
-        }
+        false
     }
 }
 
-fn is_behind(context: &Context) -> bool {
-    context.mailbox.event_bytes() > MAX_UNTAKEN_BYTES
+/// Measures how long a connection has received nothing.
+struct Silence {
+    received: u64,
+    since: Instant,
+}
+
+impl Silence {
+    fn new(connection: &Connection) -> Self {
+        Self {
+            received: connection.received,
+            since: Instant::now(),
+        }
+    }
+
+    fn of(&mut self, connection: &Connection) -> Duration {
+        if connection.received > self.received {
+            *self = Self::new(connection);
+        }
+        self.since.elapsed()
+    }
+}
+
+/// Whether to stop reading, which leaves further events in Redis.
+fn is_full(context: &Context) -> bool {
+    let limit = MAX_UNTAKEN_BYTES_PER_BROKER * context.brokers.borrow().len();
+    context.mailbox.event_bytes() > limit.min(context.settings.routing.max_waiting_bytes)
 }
 
 fn has_too_many_early(context: &Context) -> bool {

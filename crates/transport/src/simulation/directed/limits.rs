@@ -4,15 +4,15 @@ use super::events::{publish, subscribe};
 use super::*;
 
 #[test]
-fn blocked_event_loop_buffers_32_megabytes_of_events_or_replies_and_gets_the_rest_later() {
+fn blocked_event_loop_buffers_a_limited_amount_of_events_or_replies_and_gets_the_rest_later() {
     let packet = "x".repeat(4_000_000);
-    for is_event in [true, false] {
+    for (is_event, buffered) in [(true, 10), (false, 8)] {
         let mut fleet = Fleet::with(1, RoutingConfig::default(), packet.len());
         fleet.report(address(0), Membership::Up);
         subscribe(&mut fleet);
         fleet.read(REPLY_QUEUE, options(true));
         fleet.is_blocked = true;
-        for _ in 0..12 {
+        for _ in 0..14 {
             if is_event {
                 fleet.begin(publish(&packet, false));
             } else {
@@ -25,9 +25,9 @@ fn blocked_event_loop_buffers_32_megabytes_of_events_or_replies_and_gets_the_res
         assert_eq!(fleet.brokers[0].count_keys("*:worker:*"), 0);
         fleet.is_blocked = false;
         fleet.run(TICK);
-        assert!((8..12).contains(&fleet.delivered.len()));
+        assert!((buffered..buffered + 4).contains(&fleet.delivered.len()));
         fleet.settle();
-        assert_eq!(fleet.delivered.len(), 12);
+        assert_eq!(fleet.delivered.len(), 14);
         assert_eq!(fleet.logged(LogCode::SubscriptionInterrupted), 0);
     }
 }

@@ -431,6 +431,12 @@ impl Server {
                 }
                 confirm(1)
             }
+            (b"UNSUBSCRIBE", _, Some(own)) => {
+                own.channels.retain(|channel| *channel != request[1]);
+                let channel = Reply::String(request[1].clone());
+                let count = Reply::Integer(own.channels.len() as i64);
+                Reply::Array(vec![bulk_string("unsubscribe"), channel, count])
+            }
             (b"PUBLISH", ..) => {
                 let event = Reply::Array(vec![
                     bulk_string("message"),
