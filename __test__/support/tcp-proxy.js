@@ -10,6 +10,8 @@ const { setTimeout: sleep } = require('node:timers/promises');
  * Methods that take a `part` only affect open connections whose client name contains it.
  */
 class TcpProxy {
+    /** The fault that `breakOn()` has set up, until it happens. */
+    #break;
     #links = new Set();
     #server = createServer({ noDelay: true }, client => this.#accept(client));
     #target;
@@ -19,6 +21,8 @@ class TcpProxy {
     uplink = Infinity;
     /** Bandwidth limit from the broker, in bytes per second per connection. */
     downlink = Infinity;
+    /** A `SharedLink` that limits the bandwidth from the broker, together with other proxies. */
+    sharedDownlink;
     /** Splits data sent to the broker into chunks of this size, 10 ms apart. */
     pieceBytes = Infinity;
     isPartitioned = false;
@@ -68,6 +72,21 @@ class TcpProxy {
         this.#named(part).forEach(link => (link.rejection = `-${error}\r\n`));
     }
 
+    /** Stops reading from matching connections, so their senders' buffers fill. Returns the undo. */
+    stall(part) {
+        const clients = this.#named(part).map(({ client }) => client.pause());
+
+        return () => clients.forEach(client => client.resume());
+    }
+
+    /**
+     * Resets the next connection that sends `text`, and resolves once it has. With `isDelivered`,
+     * the broker still gets that chunk, and only the reply is lost.
+     */
+    breakOn(text, { isDelivered }) {
+        return new Promise(resolve => (this.#break = { isDelivered, resolve, text }));
+    }
+
     /** Sends new connections to another broker, leaving existing ones alone. */
     moveTo({ host, port }) {
         this.#target = { host, noDelay: true, port };
@@ -95,6 +114,23 @@ class TcpProxy {
         });
     }
 
+    #breakLink(link, data) {
+        const { isDelivered, resolve } = this.#break;
+        const reset = () => {
+            link.client.resetAndDestroy();
+            resolve();
+        };
+
+        this.#break = undefined;
+        link.isBlackhole = true;
+        if (isDelivered) {
+            link.server.once('close', reset).end(data);
+        } else {
+            link.server.destroy();
+            reset();
+        }
+    }
+
     #accept(client) {
         const server = connect(this.#target);
         const link = { client, held: [], isHalfOpen: false, server };
@@ -109,6 +145,10 @@ class TcpProxy {
         this.#links.add(link);
         client.on('data', data => {
             link.handshake ??= data.toString();
+            if (this.#break && data.includes(this.#break.text)) {
+                this.#breakLink(link, data);
+                return;
+            }
             if (link.rejection) {
                 client.write(link.rejection);
                 return;
@@ -122,6 +162,7 @@ class TcpProxy {
         client.on('close', () => pass(() => this.#links.delete(link) && server.end()));
         server.on('data', data => {
             reply(() => client.write(data));
+            this.sharedDownlink?.charge(server, data.length);
             if (this.downlink < Infinity) {
                 server.pause();
                 setTimeout(() => server.resume(), (1000 * data.length) / this.downlink);
