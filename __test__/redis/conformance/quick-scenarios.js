@@ -42,6 +42,12 @@ exports.QUICK_SCENARIOS = [
     'an announced Sentinel is identified in the log',
     'slow links: leases are acknowledged even if a round trip exceeds readTimeout',
 
+    // Outages and interrupted reads
+    'outages: waiting jobs and events outlast sendTimeout while every broker pauses',
+    'requeues: one for destroy() survives a reset before Redis runs it',
+    'lagging subscribers: events stay in order when two brokers join together',
+    'idle senders: jobs are stored once after an unnoticed failover and return',
+
     // The `atLeastOnce` option
     'atLeastOnce: a backlog is redelivered when its broker is killed',
     'atLeastOnce: a backlog is redelivered when its broker freezes',

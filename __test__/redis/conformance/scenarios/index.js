@@ -16,6 +16,9 @@
 exports.SCENARIOS = {
     // These go first because one of them takes a minute.
     ...require('./stock-peers.js'),
+    ...require('./outages.js'),
+    ...require('./lagging-subscribers.js'),
+    ...require('./stalled-reads.js'),
     ...require('./backlogs.js'),
     ...require('./leases.js'),
     ...require('./in-flight-calls.js'),
@@ -49,6 +52,7 @@ exports.SCENARIOS = {
     ...require('./credentials.js'),
     ...require('./renewals.js'),
     ...require('./failover.js'),
+    ...require('./idle-senders.js'),
     ...require('./slow-links.js'),
     ...require('./processes.js'),
     ...require('./host-process.js'),
