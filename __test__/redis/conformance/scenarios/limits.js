@@ -199,39 +199,42 @@ for (const [otherName, breakBroker] of Object.entries({
     'is dead': broker => broker.kill(),
     'rejects them': broker => broker.call('ACL', 'SETUSER', 'default', '-publish'),
 })) {
-    exports[
-        `limits: at most 16 MB of events wait for a hung broker if the other one ${otherName}`
-    ] = scenario(async (world, broker, other) => {
-        const brokers = [broker.address, other.address];
-        const manager = world.createManager({ brokers, port: undefined });
-        const queue = await world.queue({ clusterManagers: [manager] });
-        const event = { text: 'x'.repeat(MB) };
-        const publish = count => times(count, () => queue.publish(event, 'News'));
-        const failures = () => manager.stats().failures.events;
+    exports[`limits: only so many events wait for a hung broker if the other one ${otherName}`] =
+        scenario(async (world, broker, other) => {
+            const brokers = [broker.address, other.address];
+            const routing = { writeTimeout: 5000 };
+            const manager = world.createManager({ brokers, port: undefined, routing });
 
-        world.defer(() => manager.destroy());
-        await breakBroker(other);
-        broker.freeze();
-        await world.expectEqual(
-            'the broker counts as hung',
-            () => manager.stats().brokers[broker.address].state,
-            'hung',
-        );
-        // Two events use up the broker's 2 MB allowance and time out, while the third waits.
-        const published = publish(3);
+            // In a container this small, 64 MB may wait.
+            process.constrainedMemory = () => 256 * MB;
+            const queue = await world.queue({ clusterManagers: [manager] });
+            const event = { text: 'x'.repeat(MB) };
+            const publish = count => times(count, () => queue.publish(event, 'News'));
+            const failures = () => manager.stats().failures.events;
 
-        await world.expectEqual('2 events time out', failures, 2);
-        published.push(...publish(25));
-        await world.expectEqual('15 more events wait, and 10 fail', failures, 12);
-        world.checkMatch(
-            'the limit is logged, even right after the timeouts',
-            world.warnings,
-            '16 MB of events',
-        );
-        broker.resume();
-        await Promise.all(published);
-        await world.send(queue);
-    });
+            world.defer(() => manager.destroy());
+            await breakBroker(other);
+            broker.freeze();
+            await world.expectEqual(
+                'the broker counts as hung',
+                () => manager.stats().brokers[broker.address].state,
+                'hung',
+            );
+            // Two events use up the broker's 2 MB allowance and time out, while the third waits.
+            const published = publish(3);
+
+            await world.expectEqual('2 events time out', failures, 2);
+            published.push(...publish(73));
+            await world.expectEqual('63 more events wait, and 10 fail', failures, 12);
+            world.checkMatch(
+                'the limit is logged, even right after the timeouts',
+                world.warnings,
+                'no room for more',
+            );
+            broker.resume();
+            await Promise.all(published);
+            await world.send(queue);
+        });
 }
 
 exports['limits: process.exit() waits for events that are still buffered'] = scenario(
