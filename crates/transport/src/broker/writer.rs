@@ -63,6 +63,7 @@ pub(crate) enum Purpose {
     Move,
     Ping,
     DrainState,
+    /// The task gets no replies if the request never left, and loses its channel if it may have.
     Task(oneshot::Sender<Vec<Reply>>),
 }
 
@@ -150,7 +151,13 @@ impl Writer {
         if let Some(first) = unsent.front() {
             self.connection.cancel_from(first.span.start);
         }
-        unsent.len()
+        let count = unsent.len();
+        for request in unsent {
+            if let Purpose::Task(task) = request.purpose {
+                task.send(Vec::new()).ok();
+            }
+        }
+        count
     }
 }
 

@@ -23,23 +23,15 @@ use super::id::EventId;
 use crate::leases::recent::RecentMap;
 use crate::routing::BrokerId;
 
-/// How many runs of skipped events a stream remembers. Each one takes a fault on two brokers.
-const MAX_GAPS: usize = 8;
+/// How many runs of skipped events a stream remembers. It rarely has any, but the events that a
+/// publisher resends after an outage can arrive in any order.
+pub(super) const MAX_GAPS: usize = 1000;
 
 /// An early event's memory usage in bytes, on top of its payload.
 const EVENT_OVERHEAD: usize = 600;
 
 /// A receiver and a stream. Two queues that subscribe to the same channel each get every event.
 type Key = (u32, u64);
-
-/// What became of one copy of an event.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Arrival {
-    Delivered,
-    Early,
-    /// Another copy came first.
-    Duplicate,
-}
 
 #[derive(Default)]
 pub(crate) struct Inbox {
@@ -69,7 +61,8 @@ struct Early {
 }
 
 impl Inbox {
-    /// Takes the copy of an event that came through the broker `source`.
+    /// Takes the copy of an event that came through the broker `source`, and returns whether it has to
+    /// wait.
     ///
     /// `is_subscribing` is whether `subscribe()` is still pending. A stream that's first seen then
     /// starts with that event, since the ones before it predate the subscription.
@@ -79,11 +72,11 @@ impl Inbox {
         source: BrokerId,
         payload: &[u8],
         is_subscribing: bool,
-    ) -> Arrival {
+    ) -> bool {
         // We copy what we keep, since a payload may pin a much larger buffer.
         let Some((event, id)) = EventId::split(payload) else {
             self.ready.push((receiver, Bytes::copy_from_slice(payload)));
-            return Arrival::Delivered;
+            return false;
         };
         let key = (receiver, id.stream);
         let stream = self.streams.get_or_insert_with(key, || Stream {
@@ -93,13 +86,13 @@ impl Inbox {
         if id.number <= stream.next {
             let is_next = id.number == stream.next;
             if !stream.record(id.number, source) {
-                return Arrival::Duplicate;
+                return false;
             }
             self.ready.push((receiver, Bytes::copy_from_slice(event)));
             if is_next {
                 self.release(key, id.number);
             }
-            return Arrival::Delivered;
+            return false;
         }
         let events = &mut self.early.entry(key).or_default().events;
         let is_first_copy = !events.contains_key(&id.number);
@@ -113,11 +106,7 @@ impl Inbox {
         if is_released {
             self.release(key, id.number);
         }
-        match (is_first_copy, is_released) {
-            (false, _) => Arrival::Duplicate,
-            (true, true) => Arrival::Delivered,
-            (true, false) => Arrival::Early,
-        }
+        is_first_copy && !is_released
     }
 
     /// The memory that early events take up.

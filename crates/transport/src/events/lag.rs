@@ -1,17 +1,39 @@
-//! Tells whether events are piling up between Redis and a subscription.
+//! Tells whether events are piling up between Redis and a subscriber.
 //!
 //! The reply to a PING queues up behind the events that Redis has yet to deliver. So if events keep
 //! arriving long after that reply was due, the link can't keep up with them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::routing::Time;
+use crate::routing::{BrokerId, Time};
 
 /// A connection is pinged once for this many bytes at most, so an idle one costs nothing.
 const BYTES_PER_PING: usize = 64_000;
 
 /// On a fast link, a backlog can reach Redis's limit of 32 MB before it looks late.
 const MAX_BACKLOG_BYTES: usize = 8_000_000;
+
+/// The subscriptions that are behind, each as its broker and its receiver.
+#[derive(Default)]
+pub(crate) struct Backlogs {
+    subscriptions: BTreeSet<(BrokerId, u32)>,
+    /// Set from when two brokers have a backlog until none has. With only one, it may be that broker
+    /// which is slow, and that's what spares are for.
+    pub(crate) is_link_full: bool,
+}
+
+impl Backlogs {
+    pub(crate) fn set(&mut self, broker: BrokerId, receiver: u32, is_behind: bool) {
+        match is_behind {
+            true => self.subscriptions.insert((broker, receiver)),
+            false => self.subscriptions.remove(&(broker, receiver)),
+        };
+        let ends = self.subscriptions.first().zip(self.subscriptions.last());
+        self.is_link_full =
+            ends.is_some_and(|(first, last)| self.is_link_full || first.0 != last.0);
+    }
+}
 
 /// One connection's measurements.
 pub(crate) struct Lag {
@@ -55,13 +77,11 @@ impl Lag {
         may_ping
     }
 
-    /// Only an event that `is_new` puts the subscriber behind. If its other copy was on time, just
-    /// this broker is slow, which is what spares are for.
-    pub(crate) fn on_event(&mut self, bytes: usize, is_new: bool, now: Time) {
+    pub(crate) fn on_event(&mut self, bytes: usize, now: Time) {
         self.bytes_since_reply += bytes;
         self.backlog_bytes += bytes * usize::from(self.events > 0);
         self.events += 1;
-        self.is_behind |= is_new && self.events > 1 && self.exceeds(1, now);
+        self.is_behind |= self.events > 1 && self.exceeds(1, now);
     }
 
     pub(crate) fn on_reply(&mut self, now: Time) {

@@ -13,8 +13,8 @@ mod lag;
 mod tests;
 
 pub(crate) use channels::{Channel, Channels};
-pub(crate) use inbox::{Arrival, Inbox};
-pub(crate) use lag::Lag;
+pub(crate) use inbox::Inbox;
+pub(crate) use lag::{Backlogs, Lag};
 
 /// Returns the channel for an event's *spare* copy, which stock subscribers don't listen to.
 ///

@@ -1,7 +1,8 @@
 use std::time::Duration;
 
 use super::id::EventId;
-use super::{Arrival, Channels, Inbox, Lag, spare_channel};
+use super::inbox::MAX_GAPS;
+use super::{Backlogs, Channels, Inbox, Lag, spare_channel};
 
 const TICK: Duration = Duration::from_millis(50);
 const LIMIT: Duration = Duration::from_millis(300);
@@ -86,8 +87,8 @@ fn early_events_wait_for_the_ones_before_them() {
 fn early_event_stops_waiting_once_no_copy_of_it_is_left_to_arrive() {
     let mut inbox = Inbox::default();
     assert_eq!(receive(&mut inbox, &[5, 6, 8, 5]), [5, 6]);
-    let arrival = inbox.receive(1, 0, &payload(7, 10, false), false);
-    assert_eq!(arrival, Arrival::Delivered);
+    let is_early = inbox.receive(1, 0, &payload(7, 10, false), false);
+    assert!(!is_early);
     assert_eq!(take(&mut inbox), [8, 10]);
 }
 
@@ -114,10 +115,11 @@ fn skipped_events_are_delivered_once_if_they_turn_up() {
 #[test]
 fn only_the_newest_gaps_are_remembered() {
     let mut inbox = Inbox::default();
-    for number in (1..100).step_by(2) {
+    let end = 2 * (MAX_GAPS as u64 + 42);
+    for number in (1..end).step_by(2) {
         receive(&mut inbox, &[number, number]);
     }
-    let skipped = Vec::from_iter((0..100).step_by(2));
+    let skipped = Vec::from_iter((0..end).step_by(2));
     assert_eq!(receive(&mut inbox, &skipped), skipped[42..]);
 }
 
@@ -156,8 +158,8 @@ fn busy_streams_are_remembered_while_idle_ones_are_forgotten() {
     let (mut inbox, mut channels) = (Inbox::default(), Channels::default());
     let mut publish = |channel: &str| {
         let id = channels.get(channel).next_id(true);
-        let arrival = inbox.receive(1, 0, &payload(id.stream, id.number, true), false);
-        assert_eq!(arrival, Arrival::Delivered);
+        let is_early = inbox.receive(1, 0, &payload(id.stream, id.number, true), false);
+        assert!(!is_early);
         id.number
     };
     publish("idle");
@@ -174,8 +176,8 @@ fn busy_streams_are_remembered_while_idle_ones_are_forgotten() {
 fn early_event_keeps_waiting_if_all_of_its_copies_came_through_other_brokers() {
     let mut inbox = Inbox::default();
     assert_eq!(receive(&mut inbox, &[0]), [0]);
-    let arrivals = [1, 2].map(|broker| inbox.receive(1, broker, &payload(7, 2, true), false));
-    assert_eq!(arrivals, [Arrival::Early, Arrival::Duplicate]);
+    let waits = [1, 2].map(|broker| inbox.receive(1, broker, &payload(7, 2, true), false));
+    assert_eq!((waits, take(&mut inbox)), ([true, false], vec![]));
     assert_eq!(receive(&mut inbox, &[1]), [1, 2]);
 }
 
@@ -189,18 +191,17 @@ fn distant_connection() -> Lag {
 }
 
 #[test]
-fn connection_is_behind_if_new_events_delay_a_ping_or_pile_up_ahead_of_it() {
-    for (sizes, is_new, ms, is_behind) in [
-        (&[1, 1][..], true, 1650, false),
-        (&[1, 1], true, 1750, true),
-        (&[1, 1], false, 9000, false),
-        (&[100_000_000], true, 9000, false),
-        (&[100_000_000, 1], true, 1001, false),
-        (&[1, 9_000_000], true, 1001, true),
+fn connection_is_behind_if_events_delay_a_ping_or_pile_up_ahead_of_it() {
+    for (sizes, ms, is_behind) in [
+        (&[1, 1][..], 1650, false),
+        (&[1, 1], 1750, true),
+        (&[100_000_000], 9000, false),
+        (&[100_000_000, 1], 1001, false),
+        (&[1, 9_000_000], 1001, true),
     ] {
         let mut lag = distant_connection();
         for bytes in sizes {
-            lag.on_event(*bytes, is_new, Duration::from_millis(ms));
+            lag.on_event(*bytes, Duration::from_millis(ms));
         }
         assert_eq!(lag.is_behind, is_behind, "{sizes:?} at {ms} ms");
     }
@@ -211,9 +212,26 @@ fn connection_has_caught_up_once_a_ping_is_well_within_the_limit() {
     let mut lag = distant_connection();
     for (replied_at, is_behind) in [(1800, true), (2400, true), (2900, false)] {
         let now = Duration::from_millis(replied_at);
-        (0..2).for_each(|_| lag.on_event(1, true, now));
+        (0..2).for_each(|_| lag.on_event(1, now));
         lag.on_reply(now);
         assert_eq!((lag.is_behind, lag.needs_ping()), (is_behind, is_behind));
         lag.begin_ping(now);
+    }
+}
+
+#[test]
+fn link_counts_as_full_from_when_two_brokers_have_a_backlog_until_none_has() {
+    let mut backlogs = Backlogs::default();
+    for (broker, receiver, is_behind, is_link_full) in [
+        (0, 1, true, false),
+        (0, 2, true, false),
+        (1, 1, true, true),
+        (0, 1, false, true),
+        (0, 2, false, true),
+        (1, 1, false, false),
+        (1, 1, true, false),
+    ] {
+        backlogs.set(broker, receiver, is_behind);
+        assert_eq!(backlogs.is_link_full, is_link_full);
     }
 }

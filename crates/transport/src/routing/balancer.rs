@@ -25,7 +25,7 @@ enum Rank {
     /// The broker announced `down` a while ago but is still working.
     Leaving,
     Suspect,
-    /// The broker has no writer, or has just announced `down`.
+    /// The broker has no writer, has just announced `down`, or is probably dead.
     Unusable,
 }
 
@@ -117,7 +117,8 @@ impl Balancer {
         };
         let usable = brokers
             .iter()
-            .filter(|broker| broker.state.is_connected() && !tried.contains(&broker.id));
+            .filter(|broker| broker.state.is_connected() && !tried.contains(&broker.id))
+            .filter(|broker| !self.is_probably_dead(broker));
         let pinned = self.pinned_channels.get(channel).copied();
         let best = usable.min_by_key(|broker| {
             let health = self.monitor.health(broker);
@@ -219,6 +220,13 @@ impl Balancer {
         index
     }
 
+    /// Whether a broker has left the fleet and stopped answering. In an outage, we keep it for the
+    /// sake of what it has been sent, but new messages are safer in memory.
+    fn is_probably_dead(&self, broker: &BrokerRecord) -> bool {
+        broker.state.membership() != Some(Membership::Up)
+            && self.monitor.health(broker).has_missed_ping
+    }
+
     fn rank_for(&self, batch: &Batch, broker: &BrokerRecord, now: Time) -> Rank {
         match broker.unread_queues.contains(batch.key()) {
             true => self.rank(broker, now).max(Rank::Unread),
@@ -235,6 +243,7 @@ impl Balancer {
             Membership::Down if now < broker.membership_since + self.config.leaving_grace => {
                 Rank::Unusable
             }
+            _ if self.is_probably_dead(broker) => Rank::Unusable,
             _ if health.is_suspect => Rank::Suspect,
             Membership::Down => Rank::Leaving,
             Membership::Silent | Membership::Unlisted => Rank::PossiblyUnread,

@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use super::{ConnectionState, Membership};
-
 /// The range of [`RoutingConfig::max_waiting_bytes`]. Packets that total less than the minimum
 /// always fit, whatever else their messages take.
 pub(super) const MIN_WAITING_BYTES: usize = 64_000_000;
@@ -157,14 +155,6 @@ impl RoutingConfig {
         match self.is_write_timeout_set {
             true => self.write_timeout,
             false => self.send_timeout.max(self.write_timeout),
-        }
-    }
-
-    /// How long the writes on a broker in this state may go unconfirmed.
-    pub(crate) fn confirmation_timeout(&self, state: ConnectionState) -> Duration {
-        match state {
-            ConnectionState::Connected(Membership::Up) => self.pause_timeout(),
-            _ => self.write_timeout,
         }
     }
 

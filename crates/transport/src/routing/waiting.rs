@@ -55,7 +55,7 @@ impl Router {
         // A closing sender's messages wait for a paused broker as long as its writes do.
         let states = self.brokers.iter().map(|broker| broker.state);
         let closing_timeout = states
-            .map(|state| self.config.confirmation_timeout(state))
+            .map(|state| self.confirmation_timeout(state))
             .fold(self.config.write_timeout, Duration::max);
         let always_fits = MIN_WAITING_BYTES.min(self.config.max_waiting_bytes);
         let mut packet_bytes = 0;

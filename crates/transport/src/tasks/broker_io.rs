@@ -42,7 +42,7 @@ pub(crate) type RecordRequest = fn(&mut Router, BrokerId, usize, Time);
 /// Why commands didn't get a reply.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum ExecuteError {
-    /// The broker has no writer, so Redis definitely didn't run them.
+    /// They never left, so Redis definitely didn't run them.
     NotSent,
     /// The connection closed, so Redis may or may not have run them.
     Unknown,
@@ -344,7 +344,10 @@ async fn receive(
     replies: Option<oneshot::Receiver<Vec<Reply>>>,
 ) -> Result<Vec<Reply>, ExecuteError> {
     let replies = replies.ok_or(ExecuteError::NotSent)?;
-    replies.await.or(Err(ExecuteError::Unknown))
+    match replies.await {
+        Ok(replies) if replies.is_empty() => Err(ExecuteError::NotSent),
+        replies => replies.or(Err(ExecuteError::Unknown)),
+    }
 }
 
 /// Checks that a new connection reached a primary that serves our keys. If it didn't, returns the

@@ -17,7 +17,7 @@ use crate::broker::{Broker, Purpose, Writer};
 use crate::client::connection::describe;
 use crate::client::resp::Reply;
 use crate::context::Context;
-use crate::routing::{OldWriterId, Outcome};
+use crate::routing::{OldWriterId, Outcome, Time};
 
 /// Gives up on the writer's requests, and tells the router. Those that never left are retried.
 pub(crate) fn abandon(context: &Rc<Context>, broker: &Broker, cause: &str) {
@@ -32,16 +32,18 @@ pub(crate) fn replace(context: &Rc<Context>, broker: &Broker, cause: &'static st
     if !context.is_silence_excused() {
         return abandon(context, broker, cause);
     }
+    let silence = context.health(broker).silence;
     let Some(mut writer) = broker.take_writer(cause) else {
         return;
     };
+    let silent_since = context.started_at.elapsed().saturating_sub(silence);
     let id = context.route(|router, now| router.on_replaced(broker.id, cause, now));
     let (shared, endpoint) = (Rc::clone(context), Arc::clone(&broker.endpoint));
     context.spawn_once(async move {
         let cause = select! {
             biased;
             result = pass_on_replies(&shared, id, &mut writer) => result.err().as_ref().map(describe),
-            () = excuse_ended(&shared) => None,
+            () = retransmission_overdue(&shared, silent_since) => None,
         }
         .unwrap_or_else(|| cause.to_owned());
         let unsent = writer.cancel_unsent();
@@ -95,8 +97,8 @@ async fn next_replies(context: &Context, writer: &mut Writer) -> io::Result<(Pur
     poll_fn(|task_context| writer.poll_replies(|jobs| context.accept(jobs), task_context)).await
 }
 
-async fn excuse_ended(context: &Context) {
-    while context.is_silence_excused() {
+async fn retransmission_overdue(context: &Context, silent_since: Time) {
+    while context.router.borrow().awaits_retransmission(silent_since) {
         sleep(context.settings.routing.tick_interval).await;
     }
 }

@@ -40,6 +40,8 @@ struct Unconfirmed {
     cause: String,
     /// Whether an ACL refused it.
     is_forbidden: bool,
+    /// Whether it never left this process, so that the same broker may still take it.
+    is_unsent: bool,
 }
 
 impl Unconfirmed {
@@ -48,6 +50,7 @@ impl Unconfirmed {
             failure,
             cause,
             is_forbidden: false,
+            is_unsent: false,
         }
     }
 
@@ -210,15 +213,15 @@ impl Publisher<'_> {
         match reply.await {
             delivered @ Ok(1..) => delivered,
             // Boxed, so that the rare cases don't inflate every event's task.
-            outcome => Box::pin(self.retry(first.id, outcome)).await,
+            outcome => Box::pin(self.retry(vec![first.id], outcome)).await,
         }
     }
 
-    async fn retry(&self, first: BrokerId, mut outcome: Outcome) -> Outcome {
-        let mut tried = vec![first];
+    async fn retry(&self, mut tried: Vec<BrokerId>, mut outcome: Outcome) -> Outcome {
         while let Err(rejection) = &outcome
             && rejection.failure == Failure::NoBroker
         {
+            tried.pop_if(|_| rejection.is_unsent);
             debug!(channel = %self.event.channel, reason = rejection.cause, "event rejected, looking for another broker");
             match self.wait_for_broker(&tried, |_| false).await {
                 Ok(broker) => {
@@ -267,8 +270,12 @@ impl Publisher<'_> {
         let failures = replies.filter_map(async |reply| reply.err());
         let failures = failures.collect::<Vec<_>>().await;
         if self.request.get().is_some() {
+            let is_unsent = failures.iter().all(|failure| failure.is_unsent);
             let failure = failures.into_iter().reduce(Unconfirmed::or);
-            return Err(failure.unwrap_or_else(|| self.no_broker()));
+            return match failure.unwrap_or_else(|| self.no_broker()) {
+                failure if is_unsent => self.retry(Vec::new(), Err(failure)).await.map(drop),
+                failure => Err(failure),
+            };
         }
         for failure in failures {
             self.log_skipped(&failure.cause);
@@ -428,7 +435,10 @@ impl Publisher<'_> {
                         Ok(subscribers)
                     }
                 },
-                Some(Err(ExecuteError::NotSent)) => Err(failed(Failure::NoBroker, "not connected")),
+                Some(Err(ExecuteError::NotSent)) => Err(Unconfirmed {
+                    is_unsent: true,
+                    ..failed(Failure::NoBroker, "not connected")
+                }),
                 Some(Err(ExecuteError::Unknown)) => {
                     Err(failed(Failure::OutcomeUnknown, "the connection was closed"))
                 }

@@ -4,7 +4,7 @@
 //! reached us (`reader/batch_copy.rs`). Both are scripts that leave a marker in Redis, which makes
 //! them safe to repeat.
 
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -167,7 +167,7 @@ impl PutBack {
 
 fn in_progress(context: &Context) -> Vec<Rc<PutBack>> {
     let all = context.put_backs.borrow();
-    all.iter().filter_map(|weak| weak.upgrade()).collect()
+    all.iter().filter_map(Weak::upgrade).collect()
 }
 
 /// Whether anything is being put back on a broker that may still answer.
@@ -180,11 +180,11 @@ pub(crate) fn is_pending(context: &Context) -> bool {
 /// Whether a queue that has been closing for this long should still wait for its messages to go
 /// back. They get as long as those that it has sent.
 pub(crate) fn holds_up(context: &Context, sender: u32, waited: Duration) -> bool {
-    let config = &context.settings.routing;
+    let router = context.router.borrow();
     in_progress(context).iter().any(|put_back| {
         let state = put_back.broker_state(context);
         put_back.sender == Some(sender)
-            && state.is_some_and(|state| waited < config.confirmation_timeout(state))
+            && state.is_some_and(|state| waited < router.confirmation_timeout(state))
     })
 }
 

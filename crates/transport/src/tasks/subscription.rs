@@ -1,10 +1,10 @@
 //! Listens for a channel's events, and for their spare copies, on one broker.
 //!
 //! Spares double a subscriber's traffic, and Redis disconnects one that falls too far behind. So
-//! while any subscription's link or the event loop has a backlog, they all leave their spare channels.
+//! a subscription with a backlog leaves its spare channel. They all do if the cause is the subscriber's
+//! own link or its event loop.
 
 use std::io;
-use std::rc::Rc;
 use std::time::Duration;
 
 use redis::{Cmd, cmd};
@@ -17,8 +17,9 @@ use crate::broker::Broker;
 use crate::client::connection::{Connection, HANDSHAKE_TIMEOUT, command, within};
 use crate::client::resp::Reply;
 use crate::context::Context;
-use crate::events::{Arrival, Inbox, Lag, spare_channel};
+use crate::events::{Inbox, Lag, spare_channel};
 use crate::receiver::{Link, Receiver};
+use crate::routing::Time;
 
 /// How often an idle subscription is pinged, since nothing else would reveal a broken connection.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
@@ -108,7 +109,6 @@ pub(crate) async fn listen(
         connection,
         spare: Spare::Unconfirmed,
         lag: Lag::new(context.settings.routing.slow_after),
-        lagging: None,
     };
     if receiver
         .run_until_closed(link, subscription.run())
@@ -147,25 +147,35 @@ struct Subscription<'a> {
     connection: Connection,
     spare: Spare,
     lag: Lag,
-    /// A clone of [`Context::lagging_subscriptions`], while this connection has a backlog.
-    lagging: Option<Rc<()>>,
+}
+
+impl Drop for Subscription<'_> {
+    fn drop(&mut self) {
+        let mut backlogs = self.context.event_backlogs.borrow_mut();
+        backlogs.set(self.link.broker.id, self.receiver.id, false);
+    }
 }
 
 impl Subscription<'_> {
     /// Returns once the connection is closed or broken.
     async fn run(&mut self) {
-        loop {
-            let received = self.connection.received;
-            let is_closed = timeout(PING_INTERVAL, self.forward()).await.is_ok();
-            if is_closed || (self.connection.received == received && !self.is_alive().await) {
-                return;
-            }
+        let (mut silence, mut is_alive) = (Silence::new(&self.connection), true);
+        while is_alive && timeout(PING_INTERVAL, self.forward()).await.is_err() {
+            let silent_for = silence.of(&self.connection);
+            // Its last bytes may have arrived at any time in the interval before we noticed them.
+            let since = self
+                .context
+                .started_at
+                .elapsed()
+                .saturating_sub(silent_for + PING_INTERVAL);
+            is_alive = silent_for < PING_INTERVAL || self.is_alive(since).await;
+            silence.of(&self.connection);
         }
     }
 
     /// Pings the broker. Returns `false` if the connection is closed, or stays silent even though the
     /// writer gets replies.
-    async fn is_alive(&mut self) -> bool {
+    async fn is_alive(&mut self, silent_since: Time) -> bool {
         let Self { context, link, .. } = *self;
         let config = &context.settings.routing;
         let received = self.connection.received;
@@ -181,7 +191,7 @@ impl Subscription<'_> {
             () = self.forward() => false,
             // After an outage, the events that were published meanwhile are about to be retransmitted.
             () = link.broker.replied_and_grace_passed(context) => {
-                self.connection.received > received || context.is_silence_excused()
+                self.connection.received > received || context.router.borrow().awaits_retransmission(silent_since)
             }
         }
     }
@@ -233,11 +243,10 @@ impl Subscription<'_> {
     /// Leaves the spare channel if the subscriber is behind, and joins it again if not.
     fn update_spare(&mut self) {
         let context = self.context;
-        self.lagging = (self.lag.is_behind).then(|| Rc::clone(&context.lagging_subscriptions));
-        let is_behind = |limit| {
-            Rc::strong_count(&context.lagging_subscriptions) > 1
-                || context.mailbox.event_bytes() > limit
-        };
+        let mut backlogs = context.event_backlogs.borrow_mut();
+        backlogs.set(self.link.broker.id, self.receiver.id, self.lag.is_behind);
+        let has_backlog = self.lag.is_behind || backlogs.is_link_full;
+        let is_behind = |limit| has_backlog || context.mailbox.event_bytes() > limit;
         let (command, next) = match self.spare {
             Spare::Joined if is_behind(BEHIND_BYTES) => (
                 command("UNSUBSCRIBE", spare_channel(self.channel)),
@@ -268,12 +277,10 @@ impl Subscription<'_> {
             [kind, _, Reply::String(payload)] if kind.as_str() == Some("message") => {
                 let is_subscribing =
                     !receiver.has_opened.get() || !context.discovery_finished.is_cancelled();
-                let arrival = inbox(context, |inbox| {
+                self.lag.on_event(payload.len(), now);
+                return inbox(context, |inbox| {
                     inbox.receive(receiver.id, link.broker.id, payload, is_subscribing)
                 });
-                self.lag
-                    .on_event(payload.len(), arrival != Arrival::Duplicate, now);
-                return arrival == Arrival::Early;
             }
             [_, channel, Reply::TooLarge(bytes)] => context.log_too_large(
                 &link.broker,

@@ -76,18 +76,27 @@ fn only_the_users_write_timeout_fails_a_write_while_no_broker_answers() {
 }
 
 #[test]
-fn broker_that_stays_silent_after_an_outage_gets_as_long_again_up_to_two_minutes() {
-    for (outage, grace) in [(40_000, 40_000), (600_000, 120_000)] {
-        let mut world = World::new(2, None);
-        (world.brokers[0].is_frozen, world.brokers[1].is_frozen) = (true, true);
-        world.send();
-        world.run(outage);
-        world.brokers[1].is_frozen = false;
-        world.run(grace);
-        assert_eq!(world.fates[0].errors, []);
-        world.run(1500);
-        assert_eq!(failures(&world), [Failure::OutcomeUnknown]);
-    }
+fn broker_that_stays_silent_after_an_outage_gets_another_six_seconds() {
+    let mut world = World::new(2, None);
+    (world.brokers[0].is_frozen, world.brokers[1].is_frozen) = (true, true);
+    world.send();
+    world.run(600_000);
+    world.brokers[1].is_frozen = false;
+    world.run(5900);
+    assert_eq!(failures(&world), []);
+    world.run(200);
+    assert_eq!(failures(&world), [Failure::OutcomeUnknown]);
+
+    // An old connection gets as long again as it has been silent, up to two minutes.
+    world.run(60_000);
+    let awaits = [0, 500, 550, 610].map(|second| {
+        world
+            .router
+            .awaits_retransmission(Duration::from_secs(second))
+    });
+    assert_eq!(awaits, [true, true, false, false]);
+    world.run(61_000);
+    assert!(!world.router.awaits_retransmission(Duration::ZERO));
 }
 
 #[test]

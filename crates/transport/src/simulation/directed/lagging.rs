@@ -25,22 +25,24 @@ fn absent(fleet: &Fleet) -> usize {
 }
 
 #[test]
-fn subscriber_leaves_the_spares_if_events_reach_it_late_but_not_for_one_slow_broker() {
-    for slow in [&[0, 1][..], &[0], &[1]] {
-        let mut fleet = subscribed_fleet(2);
+fn subscriber_leaves_every_spare_if_two_brokers_are_late_but_not_for_one_slow_broker() {
+    for slow in [&[0, 1][..], &[0]] {
+        let mut fleet = subscribed_fleet(3);
         for index in slow {
-            fleet.brokers[*index]
-                .server
-                .slow_down_connections("subscription");
+            let server = &fleet.brokers[*index].server;
+            server.slow_down_connections("subscription");
         }
-        // That's twice what a slow link carries.
+        // That's twice what a slow link carries. Like a stock publisher's, they have no spares.
         for _ in 0..40 {
-            fleet.begin(publish(&"x".repeat(EVENT_BYTES), false));
+            for broker in &fleet.brokers {
+                broker.server.publish("imq:News", "x".repeat(EVENT_BYTES));
+            }
             fleet.run(100);
         }
         fleet.run(10_000);
-        assert_eq!((fleet.delivered.len(), absent(&fleet)), (40, 0));
-        assert_eq!(count_commands(&fleet, "UNSUBSCRIBE") > 0, slow.len() == 2);
+        assert_eq!((fleet.delivered.len(), absent(&fleet)), (120, 0));
+        let has_left = |index: usize| fleet.brokers[index].received("UNSUBSCRIBE") > 0;
+        assert_eq!([has_left(0), has_left(2)], [true, slow.len() == 2]);
     }
 }
 

@@ -108,7 +108,7 @@ fn write_that_an_old_writer_has_rejected_is_retried() {
 fn old_writers_senders_are_told_if_it_closes_stays_silent_or_is_shut_down() {
     let endings: [fn(&mut Fleet); 3] = [
         |fleet| fleet.brokers[0].server.close_connections("writer"),
-        |fleet| fleet.run(10_000),
+        |fleet| fleet.run(20_000),
         |fleet| fleet.shut_down(false),
     ];
     for end in endings {
@@ -154,7 +154,8 @@ fn writer_stays_open_for_five_minutes_if_it_has_an_only_copy_and_its_broker_is_n
 
 #[test]
 fn destroyed_queue_stops_waiting_out_an_outage() {
-    for (membership, limit) in [(Membership::Up, 30_000), (Membership::Silent, 5000)] {
+    let limit = 30_000;
+    for membership in [Membership::Up, Membership::Silent] {
         let mut fleet = Fleet::new(1, None);
         freeze_all(&fleet, true);
         fleet.send(tracked("a"));
@@ -164,7 +165,9 @@ fn destroyed_queue_stops_waiting_out_an_outage() {
         let closing = fleet.begin(Request::CloseSender(1, ms(0)));
         fleet.run(4900);
         assert_eq!((fleet.result(closing), fleet.result(event)), (None, None));
-        fleet.run(limit - 3500);
+        fleet.run(limit - 5000);
+        assert_eq!(fleet.result(closing), None);
+        fleet.run(1500);
         assert_eq!(fleet.result(closing), Some(Ok(0)));
         assert_eq!(fleet.result(event), Some(Err(Failure::OutcomeUnknown)));
     }
@@ -192,4 +195,58 @@ fn flush_ends_at_its_time_limit_with_the_number_of_unconfirmed_messages() {
     freeze_all(&fleet, true);
     (0..3).for_each(|_| _ = fleet.send(tracked("a")));
     assert_eq!(fleet.request(Request::Flush(Some(ms(100))), 200), Ok(3));
+}
+
+#[test]
+fn new_messages_and_events_wait_for_new_brokers_once_the_old_ones_have_lapsed() {
+    let mut fleet = Fleet::undiscovered(2, None);
+    fleet.report(address(0), Membership::Up);
+    fleet.transport.command(Command::DiscoveryFinished);
+    fleet.brokers[0].set_frozen(true);
+    let stuck = fleet.send(tracked("a"));
+    fleet.run(6000);
+    fleet.report(address(0), Membership::Silent);
+    fleet.send(tracked("b"));
+    let event = fleet.begin(publish("c", false));
+    fleet.run(60_000);
+    fleet.report(address(1), Membership::Up);
+    assert_eq!(stored(&fleet), ["b"]);
+    assert_eq!(fleet.result(event), Some(Ok(0)));
+    fleet.run(6200);
+    assert_eq!(fleet.failed, [(stuck, Failure::OutcomeUnknown)]);
+}
+
+#[test]
+fn old_writer_gets_time_for_both_of_two_outages_in_a_row() {
+    let mut fleet = after_outage(1);
+    freeze_all(&fleet, true);
+    fleet.run(7000);
+    freeze_all(&fleet, false);
+    fleet.run(16_000);
+    hold_writers(&fleet, false);
+    fleet.settle();
+    assert_eq!((fleet.confirmed.len(), &fleet.failed), (2, &vec![]));
+}
+
+#[test]
+fn event_that_never_left_its_writer_is_sent_on_the_next_one() {
+    for fans_out in [false, true] {
+        let mut fleet = Fleet::with_sockets(1, RoutingConfig::default(), MAX_MESSAGE_BYTES, 10);
+        fleet.report(address(0), Membership::Up);
+        fleet.transport.command(Command::DiscoveryFinished);
+        subscribe(&mut fleet);
+        hold_writers(&fleet, true);
+        let events = Vec::from_iter((0..30).map(|_| {
+            fleet.run(2 * TICK);
+            fleet.begin(publish("a", fans_out))
+        }));
+        freeze_all(&fleet, true);
+        fleet.run(42_000);
+        freeze_all(&fleet, false);
+        fleet.run(70_000);
+        let results = Vec::from_iter(events.iter().map(|id| fleet.result(*id).unwrap()));
+        let failed = results.partition_point(|result| *result == Err(Failure::OutcomeUnknown));
+        assert!((1..=11).contains(&failed), "{results:?}");
+        assert_eq!(fleet.delivered.len(), 30 - failed);
+    }
 }

@@ -213,6 +213,23 @@ impl Server {
         database.execute(&request) == Reply::Integer(1)
     }
 
+    /// Returns the number of subscribers.
+    pub(super) fn publish(&self, channel: impl AsRef<[u8]>, payload: impl AsRef<[u8]>) -> i64 {
+        let [channel, payload] = [channel.as_ref(), payload.as_ref()].map(Bytes::copy_from_slice);
+        let event = Reply::Array(vec![
+            bulk_string("message"),
+            Reply::String(channel.clone()),
+            Reply::String(payload),
+        ]);
+        let clients = self.clients.borrow();
+        let subscribers = clients
+            .values()
+            .filter(|client| client.channels.contains(&channel));
+        subscribers
+            .filter(|client| client.pushes.send(event.clone()).is_ok())
+            .count() as i64
+    }
+
     fn client_list(&self) -> String {
         let line = |(id, client): (&ClientId, &Client)| format!("id={id} name={}\n", client.name);
         self.clients.borrow().iter().map(line).collect()
@@ -438,19 +455,8 @@ impl Server {
                 Reply::Array(vec![bulk_string("unsubscribe"), channel, count])
             }
             (b"PUBLISH", ..) => {
-                let event = Reply::Array(vec![
-                    bulk_string("message"),
-                    Reply::String(request[1].clone()),
-                    Reply::String(request[2].clone()),
-                ]);
-                let subscribers = clients
-                    .values()
-                    .filter(|client| client.channels.contains(&request[1]));
-                Reply::Integer(
-                    subscribers
-                        .filter(|client| client.pushes.send(event.clone()).is_ok())
-                        .count() as i64,
-                )
+                drop(clients);
+                Reply::Integer(self.publish(&request[1], &request[2]))
             }
             (b"EVAL", ..) => {
                 let reply = self.scripts.evaluate(request);
