@@ -3,6 +3,11 @@
 const { randomUUID } = require('node:crypto');
 
 const validate = require('../util/validate.js');
+const {
+    finishSignaledHandlers,
+    hasReceivedSignal,
+    watchSignals,
+} = require('../shutdown/signals.js');
 const { debug } = require('../util/debug.js');
 const { errorDetails } = require('../util/error-text.js');
 const { withCode } = require('../util/logger.js');
@@ -16,7 +21,7 @@ const {
     keyOf,
     publishSettleMs,
     readerSettings,
-    shutdownTimeoutMs,
+    startTimeoutMs,
 } = require('./settings.js');
 const { PendingCalls } = require('./pending-calls.js');
 const { Reader } = require('./reader.js');
@@ -29,9 +34,6 @@ const { TransportHandle } = require('../transport/handle.js');
 /** @import { Transport } from '../transport/index.js' */
 /** @typedef {'new' | 'started' | 'stopped' | 'destroyed'} State */
 
-/** How often a shutdown checks for running handlers, which can delay the exit by this much. */
-const SHUTDOWN_POLL_MS = 10;
-
 /** How often `flush()` checks on jobs that every broker has refused. */
 const FLUSH_POLL_MS = 100;
 
@@ -43,7 +45,7 @@ let lastId = 0;
  * them in, and docs/compatibility.md lists the differences.
  *
  * A queue has up to two *receivers*: a `Reader` for messages and a `Subscriber` for events. See
- * ../native/process-exit.js for how `stop()`, `destroy()` and signals affect running handlers.
+ * ../shutdown/ for how a shutdown or a signal ends them.
  */
 class Queue {
     #builder;
@@ -70,6 +72,8 @@ class Queue {
     #reader;
     /** Outlives the reader, since handlers keep running after `stop()`. */
     #running = new RunningMessages();
+    /** The promises of its running event handlers. @type {Set<Promise<unknown>>} */
+    #runningEvents = new Set();
     /** @type {State} */
     #state = 'new';
     /** @type {{ receiver: Subscriber, ready: Promise<unknown> } | undefined} */
@@ -88,9 +92,7 @@ class Queue {
         this.#handle = new TransportHandle(pool, {
             imq,
             key: this.#key,
-            onSignal: () => this.#shutDownOnSignal(),
-            onSignalIgnored: signal => this.#warnIfStillReading(signal),
-            running: this.#running,
+            onHeldChanged: this.#updateSignalWatch,
             senderId: this.#id,
         });
         this.#builder = new MessageBuilder(imq, pool, this.#handle);
@@ -98,9 +100,35 @@ class Queue {
         pool.shutdown.queues.add(this);
     }
 
-    /** How many calls and jobs are being handled. */
+    get pool() {
+        return this.#pool;
+    }
+
+    /** How many calls, jobs and events are being handled. */
     get runningCount() {
-        return this.#running.count;
+        return this.#running.count + this.#runningEvents.size;
+    }
+
+    /** Whether it would be reading, if it weren't for a signal. */
+    get isStoppedBySignal() {
+        return this.#isSignaled && !this.#isReplyQueue && this.#wantsMessages;
+    }
+
+    get #handlesSignals() {
+        return this.#imq.options.handleSignals !== false;
+    }
+
+    get #isSignaled() {
+        return hasReceivedSignal() && this.#handlesSignals;
+    }
+
+    get #wantsMessages() {
+        return this.#state === 'started' && this.#imq.listenerCount('message') > 0;
+    }
+
+    /** Whether opening the queue would only keep the process alive after its shutdown. */
+    get #isTooLate() {
+        return this.#pool.shutdown.isClosing && !this.#isReplyQueue;
     }
 
     /**
@@ -118,14 +146,18 @@ class Queue {
                 validate.mismatch('the queue name', 'a non-empty string', this.#imq.name),
             );
         }
-        // It would keep the process alive, but never read.
-        if (this.#pool.shutdown.isFinished && !this.#isReplyQueue) {
-            throw new Error(`cannot start ${this.#imq.name}: its manager has been shut down`);
+        if (this.#isTooLate) {
+            return this.#imq;
         }
         const transport = this.#openAndStart();
+        const limitMs = startTimeoutMs(this.#pool.settings);
+        const connect = () => transport.request(requestId => transport.native.connect(requestId));
+        // A script may exit right after it has sent, and then there's little time to find a broker.
+        const firstBroker = this.#pool.firstBroker(limitMs);
 
-        await (this.#reader?.ready ??
-            transport.request(requestId => transport.native.connect(requestId)));
+        await (firstBroker
+            ? withTimeout(limitMs, firstBroker.then(connect))
+            : (this.#reader?.ready ?? connect()));
         await this.#builder.ready;
         return this.#imq;
     }
@@ -144,25 +176,30 @@ class Queue {
     }
 
     /**
-     * Stops reading, unsubscribes, and waits for every sent message to be confirmed or fail. Like
+     * Stops reading, unsubscribes, and waits for its messages and events to be confirmed or fail. Like
      * `stop()`, it doesn't wait for running handlers. One that has a lease holds the transport open
      * itself (see `Reader.receive`). IMQ_WRITE_FLUSH_TIMEOUT limits the wait, if it's set.
      */
     async destroy() {
         this.#setState('destroyed');
         this.updateReader();
-        this.#closeSubscriber();
+        this.closeSubscriber();
         const closed = this.#handle.close(this.#closing, destroyTimeoutMs());
 
         if (closed) {
             this.#closed = this.#trackClosing(closed);
         }
         await this.#closed;
-        this.#running.whenIdle().then(() => {
+        this.finishHandlers().then(() => {
             if (!this.#handle.transport) {
                 this.#pool.shutdown.queues.delete(this);
             }
         });
+    }
+
+    /** Waits until no call or job is running, and for the event handlers that are running now. */
+    finishHandlers() {
+        return Promise.all([this.#running.whenIdle(), ...this.#runningEvents]);
     }
 
     /**
@@ -283,9 +320,12 @@ class Queue {
             this.#pool.counters.failures.tooLarge += 1;
             throw error;
         }
-        const published = this.#handle.request((native, requestId) =>
-            native.publish(requestId, channel, payload, fansOut, settleMs, this.#id),
-        );
+        const published = this.#handle.use(transport => {
+            transport.hasSent = true;
+            return transport.heldRequest(requestId =>
+                transport.native.publish(requestId, channel, payload, fansOut, settleMs, this.#id),
+            );
+        });
 
         return this.#awaitEvent(channel, published);
     }
@@ -329,6 +369,9 @@ class Queue {
         if (!channel) {
             throw new TypeError(validate.mismatch('the channel', 'a non-empty string', channel));
         }
+        if (this.#isTooLate) {
+            return;
+        }
         this.#subscriber ??= this.#openSubscriber(channel);
         const { receiver, ready } = this.#subscriber;
 
@@ -354,10 +397,14 @@ class Queue {
     }
 
     async unsubscribe() {
-        const closed = this.#closeSubscriber();
+        const closed = this.closeSubscriber();
 
         this.updateReader();
         await closed;
+        // After a signal, rpc calls this and then `destroy()`, which would cut off the running calls.
+        if (this.#isSignaled) {
+            await finishSignaledHandlers();
+        }
     }
 
     async clear() {
@@ -392,25 +439,19 @@ class Queue {
     }
 
     /**
-     * Step 2 in ../native/process-exit.js: stops reading, gives running handlers time to finish,
-     * and destroys the queue. We wait before `destroy()` because core 3.5.2 and newer rejects
-     * replies after it. Handlers that take longer have their leased messages requeued on exit.
-     *
-     * @returns {Promise<boolean>} false if any of the manager's messages failed during the shutdown
+     * Without a listener, a signal would kill the process along with its unsent messages and running
+     * handlers. Those can outlive `destroy()`.
      */
-    async #shutDownOnSignal() {
-        const failedBefore = this.#pool.counters.failures.messages;
-        const deadline = now() + shutdownTimeoutMs();
-        const stopped = this.stop();
+    #updateSignalWatch = () => {
+        const { isHeld } = this.#handle;
 
-        while (this.#running.count > 0 && now() < deadline) {
-            await sleep(SHUTDOWN_POLL_MS, { ref: true });
+        if (this.#handlesSignals) {
+            watchSignals(this, isHeld || this.runningCount > 0);
+            if (!isHeld && this.runningCount > 0) {
+                this.finishHandlers().then(this.#updateSignalWatch);
+            }
         }
-        await Promise.all([stopped, this.destroy()]);
-        // A closed transport has no exit hook, so write the pending log summaries ourselves.
-        this.#pool.logger.flush();
-        return this.#pool.counters.failures.messages === failedBefore;
-    }
+    };
 
     /**
      * Sends a request that needs the whole fleet, once initial discovery has finished.
@@ -427,11 +468,11 @@ class Queue {
         return this.#handle.request(start);
     }
 
-    #warnIfStillReading(/** @type {string} */ signal) {
-        if (this.#reader && !this.#isReplyQueue) {
+    warnIfStillStarted(/** @type {string} */ signal) {
+        if (this.isStoppedBySignal && !this.#pool.shutdown.hasBegun) {
             const line =
-                `${this.#imq.name} is still taking messages after ${signal}. Another listener ` +
-                'is handling that signal and needs to call manager.shutdown()';
+                `${this.#imq.name} stopped taking messages after ${signal}, but the process is ` +
+                'still running. Another listener is handling that signal and needs to exit';
 
             this.#pool.logger.report('warn', 'signalIgnored', line);
         }
@@ -460,14 +501,13 @@ class Queue {
 
     /**
      * Opens or closes the reader, so that we only read while the queue is started and has a
-     * `message` listener. During a shutdown, only replies are read. Also updates whether the queue
-     * counts toward `manager.isReady`.
+     * `message` listener. After a signal or during a shutdown, only replies are read. Also updates
+     * whether the queue counts toward `manager.isReady`.
      */
     updateReader() {
         const { transport } = this.#handle;
-        const mayRead = this.#isReplyQueue || !this.#pool.shutdown.hasBegun;
-        const shouldRead =
-            mayRead && this.#state === 'started' && this.#imq.listenerCount('message') > 0;
+        const isEnding = this.#pool.shutdown.hasBegun || this.#isSignaled;
+        const shouldRead = this.#wantsMessages && (this.#isReplyQueue || !isEnding);
 
         if (this.#state === 'started' || (this.#state === 'new' && this.#subscriber)) {
             this.#pool.startedQueues.add(this);
@@ -493,7 +533,7 @@ class Queue {
             hasLeases: settings.leaseTtl !== undefined,
             imq: this.#imq,
             isAtLeastOnce: managerSettings.atLeastOnce,
-            isAwaited: awaitedResults(managerSettings),
+            isAwaited: awaitedResults(managerSettings, settings.leaseTtl !== undefined),
             isDestroyed: () => this.#state === 'destroyed',
             key: this.#key,
             logger: this.#pool.logger,
@@ -538,7 +578,13 @@ class Queue {
 
     #openSubscriber(/** @type {string} */ channel) {
         const transport = this.#open();
-        const receiver = new Subscriber(++lastId, channel, this.#reportError, this.#pool);
+        const receiver = new Subscriber(
+            ++lastId,
+            channel,
+            this.#reportError,
+            this.#pool.settings,
+            this.#runningEvents,
+        );
 
         debug('queue %s: subscribing to %s', this.#key, channel);
         const ready = transport.openReceiver(receiver, requestId =>
@@ -553,7 +599,7 @@ class Queue {
         return { receiver, ready };
     }
 
-    #closeSubscriber() {
+    closeSubscriber() {
         const receiver = this.#subscriber?.receiver;
         const { transport } = this.#handle;
 

@@ -25,6 +25,9 @@ const DEFAULT_SHUTDOWN_TIMEOUT_MS = 1000;
 /** Core's default for IMQ_WRITE_FLUSH_TIMEOUT. */
 const DEFAULT_FLUSH_TIMEOUT_MS = 5000;
 
+/** The transport's default for `routing.requestTimeout`. */
+const DEFAULT_REQUEST_TIMEOUT_MS = 2000;
+
 /** Outlasts a round trip, so that `destroy()` doesn't give up on a healthy broker. */
 const MIN_DESTROY_TIMEOUT_MS = 300;
 
@@ -88,13 +91,34 @@ function readBatchSize(/** @type {QueueOptions} */ options) {
 
 /**
  * Returns a test for whether to await what a handler has returned. By default, core ignores that
- * value, and awaiting a query builder runs it again. So only real promises count, from any realm,
- * unless the user has set an option that depends on the result.
+ * value, and awaiting a query builder runs it again. So only built-in promises count, unless the
+ * user has set an option that depends on the result.
  *
- * @type {(managerSettings: import('../options.js').Settings) => IsAwaited}
+ * @type {(managerSettings: import('../options.js').Settings, hasLeases?: boolean) => IsAwaited}
  */
-function awaitedResults({ atLeastOnce, concurrency }) {
-    return atLeastOnce || concurrency !== undefined ? isPromise : types.isPromise;
+function awaitedResults({ atLeastOnce, concurrency }, hasLeases = atLeastOnce) {
+    return hasLeases || concurrency !== undefined ? isPromise : isBuiltInPromise;
+}
+
+/**
+ * Accepts a promise from any realm, but not a subclass, whose `then()` or constructor may do work.
+ *
+ * @type {IsAwaited}
+ */
+function isBuiltInPromise(result) {
+    const prototype = types.isPromise(result) && Object.getPrototypeOf(result);
+    const parent = prototype && Object.getPrototypeOf(prototype);
+
+    return (
+        Boolean(parent) &&
+        Object.getPrototypeOf(parent) === null &&
+        !Object.hasOwn(Object(result), 'then')
+    );
+}
+
+/** How long `start()` waits for a first broker, which is as long as it gives a silent one. */
+function startTimeoutMs(/** @type {import('../options.js').Settings} */ { routing }) {
+    return routing.requestTimeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
 }
 
 /** Reads the `publishSettleTime` option, falling back to IMQ_PUBLISH_SETTLE_TIME. */
@@ -163,4 +187,5 @@ module.exports = {
     readDelay,
     readerSettings,
     shutdownTimeoutMs,
+    startTimeoutMs,
 };

@@ -15,7 +15,7 @@ const { awaitedResults } = require('./settings.js');
 class Subscriber {
     #isAwaited;
     #reportError;
-    #shutdown;
+    #running;
     /** @type {Function[]} */
     handlers = [];
 
@@ -23,14 +23,15 @@ class Subscriber {
      * @param {number} id - identifies this receiver to the transport
      * @param {string} channel - the channel name, without the prefix
      * @param {ReportError} reportError
-     * @param {import('../transport/pool.js').TransportPool} pool
+     * @param {import('../options.js').Settings} settings
+     * @param {Set<Promise<unknown>>} running - holds each handler's promise while it's pending
      */
-    constructor(id, channel, reportError, { settings, shutdown }) {
+    constructor(id, channel, reportError, settings, running) {
         this.id = id;
         this.channel = channel;
         this.#isAwaited = awaitedResults(settings);
         this.#reportError = reportError;
-        this.#shutdown = shutdown;
+        this.#running = running;
     }
 
     /** @type {Receiver['onError']} */
@@ -54,15 +55,15 @@ class Subscriber {
         }
     }
 
-    async #waitFor(/** @type {Promise<unknown>} */ result) {
-        this.#shutdown.runningEvents += 1;
-        try {
-            await result;
-        } catch (error) {
+    #waitFor(/** @type {Promise<unknown>} */ result) {
+        const finish = () => this.#running.delete(finished);
+        /** @type {Promise<unknown>} */
+        const finished = Promise.resolve(result).then(finish, error => {
+            finish();
             this.#onHandlerFailed(error);
-        } finally {
-            this.#shutdown.runningEvents -= 1;
-        }
+        });
+
+        this.#running.add(finished);
     }
 
     #onHandlerFailed = (/** @type {unknown} */ error) =>

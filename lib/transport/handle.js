@@ -1,6 +1,5 @@
 'use strict';
 
-const { hasReceivedSignal, shutDownOnSignal } = require('../native/process-exit.js');
 const { now, sleep, withTimeout } = require('../util/time.js');
 
 /** @import { Transport } from './index.js' */
@@ -27,15 +26,10 @@ const OVERDUE_CLOSE_TIMEOUT_MS = 1000;
 
 /**
  * @typedef {object} HandleOptions
- * @property {import('../native/types.js').CoreQueue} imq - supplies the credentials and
- *     `handleSignals`
+ * @property {import('../native/types.js').CoreQueue} imq - supplies the credentials
  * @property {string} key - the queue's Redis key
  * @property {number} senderId - identifies this queue's messages to the transport
- * @property {() => Promise<boolean>} onSignal - shuts the queue down (see
- *     ../native/process-exit.js)
- * @property {(signal: string) => void} onSignalIgnored - called if the process is still running a
- *     few seconds after a signal
- * @property {{ count: number, whenIdle(): Promise<void> }} running - the queue's running handlers
+ * @property {() => void} onHeldChanged - called when `isHeld` may have changed
  */
 
 /**
@@ -49,6 +43,8 @@ const OVERDUE_CLOSE_TIMEOUT_MS = 1000;
 class TransportHandle {
     /** @type {Open | undefined} */
     #open;
+    /** Counts the holds that haven't been released, or whose transport is still closing. */
+    #holds = 0;
     #options;
     #pool;
     /** Counts operations made while the queue was closed, whose messages may be unconfirmed. */
@@ -68,6 +64,11 @@ class TransportHandle {
         return this.#open?.transport;
     }
 
+    /** Whether the queue is open, or may have unsent messages. */
+    get isHeld() {
+        return this.#holds > 0;
+    }
+
     /** Whether a broker is accepting writes, or we expect to connect to one shortly. */
     get isAvailable() {
         const open = this.#open;
@@ -76,7 +77,7 @@ class TransportHandle {
         return open?.transport.isAvailable || (isConnecting() && this.#pool.hasBrokers);
     }
 
-    /** Opens the queue if necessary, and registers it for shutdown on a signal. */
+    /** Opens the queue if necessary. */
     open() {
         if (!this.#open) {
             const transport = this.#pool.get(this.#options.key, this.#options.imq.options);
@@ -167,31 +168,19 @@ class TransportHandle {
     }
 
     /**
-     * Holds the transport and listens for signals until the returned function is called. Without a
-     * listener, a signal would kill the process and lose its unsent messages. We also keep
-     * listening for as long as handlers outlive `destroy()`, in case a second signal follows rpc's
-     * shutdown.
+     * Holds the transport until the returned function is called.
      *
      * @type {(transport: Transport, holder: 'queue' | 'request') => Release}
      */
     #hold(transport, holder) {
-        const { imq, onSignal, onSignalIgnored, running } = this.#options;
-        const releaseTransport = transport.hold(holder);
-        // Register a new function for each hold, since an earlier one may still be closing.
-        const stopListening =
-            imq.options.handleSignals === false
-                ? undefined
-                : shutDownOnSignal(() => onSignal(), onSignalIgnored);
+        const release = transport.hold(holder);
 
+        this.#holds += 1;
+        this.#options.onHeldChanged();
         return async timeoutMs => {
-            await releaseTransport(timeoutMs);
-            if (running.count === 0) {
-                stopListening?.();
-            } else {
-                // A shutdown hook may raise its signal again as soon as these handlers finish. If
-                // we stopped listening just then, that signal would be caught but never delivered.
-                running.whenIdle().then(() => hasReceivedSignal() || stopListening?.());
-            }
+            await release(timeoutMs);
+            this.#holds -= 1;
+            this.#options.onHeldChanged();
         };
     }
 
@@ -209,7 +198,7 @@ class TransportHandle {
     }
 
     /**
-     * Waits for every message that this queue has sent to be confirmed or fail. `closeSender` gives
+     * Waits for this queue's messages and events to be confirmed or fail. `closeSender` gives
      * them `graceMs` or `routing.writeTimeout` to find a broker, whichever is longer, then removes
      * the queue's in-flight calls from the outbox. The queue can still send afterward.
      */

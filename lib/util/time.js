@@ -57,11 +57,12 @@ function sleep(ms, options) {
  * @template T
  * @param {number} ms
  * @param {PromiseLike<T>} promise
+ * @param {{ ref?: boolean }} [options]
  * @returns {Promise<T | undefined>} `undefined` on timeout
  */
-function withTimeout(ms, promise) {
+function withTimeout(ms, promise, options) {
     return new Promise((resolve, reject) => {
-        const cancel = after(ms, () => resolve(undefined));
+        const cancel = after(ms, () => resolve(undefined), options);
         const settle = (/** @type {Function} */ resolveOrReject) => (/** @type {any} */ value) => {
             cancel();
             resolveOrReject(value);

@@ -5,8 +5,8 @@
 //! exceptions:
 //!
 //! - If the handler fails or the router gives up on a reply, the message is retried.
-//! - If a handler finishes after `destroy()` without replying, the message is requeued, since core
-//!   may have rejected the reply. It's retried instead if there was an uncaught exception.
+//! - If a handler finishes after `destroy()` without replying, the message is usually requeued, since
+//!   core may have rejected the reply. It's retried instead if there was an uncaught exception.
 //! - With `atLeastOnce`, a reply that's stored on a different broker than its request holds the
 //!   lease until the client takes it, a minute passes or the process exits.
 //! - If every broker is too full to accept the reply, the message is acknowledged early to make
@@ -82,6 +82,12 @@ impl LeaseTable {
     pub(crate) fn running_count(&self, queue: &str) -> usize {
         let queue = self.queues.get(queue);
         queue.map_or(0, |queue| Rc::strong_count(&queue.running) - 1)
+    }
+
+    /// Whether this queue runs handlers without a `concurrency` limit.
+    pub(crate) fn is_unlimited(&self, queue: &str) -> bool {
+        let queue = self.queues.get(queue);
+        queue.is_some_and(|queue| queue.has_index() && queue.limiter.is_none())
     }
 
     /// Holds the lease until [`on_reply_completed`](Self::on_reply_completed) is called, and

@@ -1,6 +1,6 @@
 //! What happens to leases when the process exits, for example after SIGTERM.
 //!
-//! Signals are handled in JavaScript (see `lib/native/process-exit.js`). The transport sees up to
+//! Signals are handled in JavaScript (see `lib/shutdown/signals.js`). The transport sees up to
 //! two phases:
 //!
 //! - **The stop.** Calling `stop()` or `destroy()` on a queue closes its reader

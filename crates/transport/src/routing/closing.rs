@@ -3,7 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{Message, Router, Time};
+use super::at_least_once::backlog::SenderBacklog;
+use super::{BrokerId, Message, Router, Time};
 
 /// A sender that's being destroyed.
 #[derive(Debug)]
@@ -41,6 +42,25 @@ impl Router {
             self.discard_calls(is_from_sender);
         }
         !is_busy
+    }
+
+    /// A closing sender's messages wait for a paused broker as long as its writes do.
+    pub(crate) fn closing_timeout(&self) -> Duration {
+        let states = self.brokers.iter().map(|broker| broker.state);
+        states
+            .map(|state| self.confirmation_timeout(state))
+            .fold(self.config.write_timeout, Duration::max)
+    }
+
+    /// Whether this broker has confirmed jobs that we'd resend if it failed.
+    pub(crate) fn has_jobs_on(&self, id: BrokerId) -> bool {
+        let broker = self.index(id).map(|index| &self.brokers[index]);
+        let backlogs = broker
+            .into_iter()
+            .flat_map(|broker| broker.backlogs.values());
+        backlogs
+            .flat_map(SenderBacklog::messages)
+            .any(|message| message.is_job && message.is_in_outbox())
     }
 
     /// Counts the matching messages that are still unconfirmed, parked or unverified.

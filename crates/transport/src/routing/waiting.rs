@@ -1,7 +1,6 @@
 //! Limits how long messages wait for their first write, and how much memory they take meanwhile.
 
 use std::mem;
-use std::time::Duration;
 
 use imqueue_redis::keys::is_reply_queue;
 
@@ -52,11 +51,7 @@ impl Router {
         // An idle sender has made no progress either, so a new burst isn't held to the limit yet.
         let is_new_burst = (self.waiting.front())
             .is_some_and(|oldest| time <= oldest.since + timeout.min(self.config.write_timeout));
-        // A closing sender's messages wait for a paused broker as long as its writes do.
-        let states = self.brokers.iter().map(|broker| broker.state);
-        let closing_timeout = states
-            .map(|state| self.confirmation_timeout(state))
-            .fold(self.config.write_timeout, Duration::max);
+        let closing_timeout = self.closing_timeout();
         let always_fits = MIN_WAITING_BYTES.min(self.config.max_waiting_bytes);
         let mut packet_bytes = 0;
         let mut waiting = mem::take(&mut self.waiting);

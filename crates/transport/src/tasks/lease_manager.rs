@@ -93,6 +93,7 @@ impl LeaseManager<'_> {
                 .context
                 .leases(|table, now| table.next_steps(endpoint, unix_millis(), now));
             let is_idle = steps.is_empty();
+            let may_pause = self.may_pause_after(&steps);
             if !is_idle {
                 match self.execute_steps(&steps).await {
                     Ok(results) => {
@@ -124,12 +125,21 @@ impl LeaseManager<'_> {
                     self.connection.take();
                 }
                 self.broker.has_lease_work.notified().await;
-            } else if waiters.is_empty()
+            } else if may_pause
+                && waiters.is_empty()
                 && !self.context.lease_table.borrow().has_queued_steps(endpoint)
             {
                 timeout(ROUND_PAUSE, self.flush_requested()).await.ok();
             }
         }
+    }
+
+    /// With only `safeDelivery`, a crash mustn't repeat more finished jobs than it does with core, and
+    /// at core's pace, there's little to gain from batching.
+    fn may_pause_after(&self, steps: &[Step]) -> bool {
+        let table = self.context.lease_table.borrow();
+        self.context.settings.routing.is_at_least_once()
+            || !steps.iter().any(|step| table.is_unlimited(&step.queue))
     }
 
     /// Resolves once a [`flush`] is waiting.

@@ -86,12 +86,15 @@ pub(crate) async fn publish(context: &Context, request: u64, event: Publication)
         request: Cell::new(Some(request)),
         has_subscribers: Cell::new(false),
     };
-    context.unconfirmed_events.update(|count| count + 1);
+    let unconfirmed = &context.unconfirmed_events;
+    unconfirmed
+        .borrow_mut()
+        .insert(request, publisher.event.sender);
     let result = match publisher.event.fans_out {
         true => Box::pin(publisher.fan_out()).await,
         false => publisher.send_through_two().await,
     };
-    context.unconfirmed_events.update(|count| count - 1);
+    unconfirmed.borrow_mut().remove(&request);
     publisher.report(result);
 }
 
@@ -311,10 +314,10 @@ impl Publisher<'_> {
         Unconfirmed::new(Failure::NoBroker, self.context.last_failure())
     }
 
-    /// Whether the event waits out an outage. Once its queue is destroyed, it only gets
-    /// `write_timeout`, so that it can't keep the process from exiting.
+    /// Whether the event waits out an outage. Once its queue is destroyed, it only gets as long as
+    /// that queue's messages do.
     fn may_wait(&self) -> bool {
-        let limit = self.context.settings.routing.write_timeout;
+        let limit = self.context.router.borrow().closing_timeout();
         let closed = self.context.closed_senders.borrow();
         let is_overdue = |(time, seq): &(Instant, u64)| self.seq < *seq && time.elapsed() > limit;
         self.context.is_silence_excused() && !closed.get(&self.event.sender).is_some_and(is_overdue)

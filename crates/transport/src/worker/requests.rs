@@ -25,6 +25,7 @@ use crate::context::Context;
 use crate::leases::{LeaseTable, QueueSettings};
 use crate::receiver::Receiver;
 use crate::routing::{Message, Router, Time};
+use crate::tasks::broker_io::probe;
 use crate::tasks::{lease_manager, presence, publish, put_back, subscription};
 use crate::{Failure, Notification, ReceiverKind, Request};
 
@@ -114,13 +115,22 @@ async fn serve(
             };
             return Some(Ok(count as u64));
         }
+        Request::FinalFlush => {
+            let brokers = context.brokers();
+            join_all(brokers.iter().map(|broker| check_on_jobs(context, broker))).await;
+            flushed(context, seq).await;
+            flush(context, |_, _| !has_events(context, seq, |_| true)).await;
+        }
         Request::CloseSender(sender, grace) => {
             let closed_at = (Instant::now(), seq);
             context
                 .closed_senders
                 .borrow_mut()
                 .insert(sender, closed_at);
-            let close = |router: &mut Router, now| router.close_sender(sender, seq, grace, now);
+            let close = |router: &mut Router, now| {
+                router.close_sender(sender, seq, grace, now)
+                    && !has_events(context, seq, |id| id == sender)
+            };
             let mut closed = pin!(flush(context, close));
             select! {
                 biased;
@@ -179,6 +189,22 @@ async fn flushed(context: &Context, seq: u64) -> usize {
     }
 }
 
+/// Whether any event before `seq` from a matching sender is still unconfirmed.
+fn has_events(context: &Context, seq: u64, matches: impl Fn(u32) -> bool) -> bool {
+    let events = context.unconfirmed_events.borrow();
+    events.range(..seq).any(|(_, sender)| matches(*sender))
+}
+
+/// Waits for a broker that has our jobs to answer. If it doesn't, the router moves them.
+async fn check_on_jobs(context: &Context, broker: &Broker) {
+    let probe = probe(context);
+    let mut answer = pin!(broker.replied(context, &probe));
+    let interval = context.settings.routing.tick_interval;
+    while context.route(|router, _| router.has_jobs_on(broker.id))
+        && timeout(interval, &mut answer).await.is_err()
+    {}
+}
+
 fn count_outstanding(context: &Context, matches: impl Fn(&Message) -> bool) -> usize {
     context.route(|router, _| router.count_outstanding(matches))
 }
@@ -190,6 +216,10 @@ async fn stalled(context: &Context, sender: u32, seq: u64, limit: Duration) -> u
         let count = count_outstanding(context, |message| {
             message.sender == sender && message.seq <= seq
         });
+        let count = count + {
+            let events = context.unconfirmed_events.borrow();
+            events.range(..seq).filter(|(_, id)| **id == sender).count()
+        };
         if count < fewest {
             (fewest, progress_at) = (count, Instant::now());
         } else if progress_at.elapsed() >= limit {
@@ -309,7 +339,7 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
             sleep(FLUSH_INTERVAL).await;
         }
         flush(context, |router, _| {
-            router.shut_down() && context.unconfirmed_events.get() == 0
+            router.shut_down() && !has_events(context, u64::MAX, |_| true)
         })
         .await;
     };
@@ -337,7 +367,7 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
             problem.to_owned(),
         );
     }
-    if let count @ 1.. = context.unconfirmed_events.get() {
+    if let count @ 1.. = context.unconfirmed_events.borrow().len() as u64 {
         let line = format!("{count} events were still unconfirmed at shutdown");
         context.log(Level::Error, LogCode::PublishFailed, line, count);
     }

@@ -7,7 +7,7 @@
 const { NativeBridge } = require('../../../native/bridge.js');
 const { loadBinding } = require('../../../native/load.js');
 const { MAX_MESSAGE_BYTES } = require('../../../queue/packet.js');
-const { Shutdown } = require('../../../shutdown.js');
+const { Shutdown } = require('../../../shutdown/manager.js');
 const { CallStats } = require('../../../transport/call-stats.js');
 const { TransportPool } = require('../../../transport/pool.js');
 const { errorText } = require('../../../util/error-text.js');
