@@ -25,4 +25,18 @@ function signal(name = 'SIGTERM') {
     return settle();
 }
 
-module.exports = { SIGNALS, signal };
+/** An idle queue, as a shutdown sees it. */
+function aQueue() {
+    const failures = { events: 0, messages: 0 };
+
+    return {
+        closeSubscriber: jest.fn(),
+        destroy: jest.fn(),
+        finishHandlers: jest.fn(),
+        pool: { counters: { failures }, finishSending: jest.fn(), logger: { flush: jest.fn() } },
+        updateReader: jest.fn(),
+        warnIfStillStarted: jest.fn(),
+    };
+}
+
+module.exports = { SIGNALS, aQueue, signal };

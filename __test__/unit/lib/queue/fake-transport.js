@@ -22,7 +22,7 @@ const REQUESTS = {
     closeReceiver: ['receiver'],
     closeSender: ['sender', 'grace'],
     connect: [],
-    flush: ['limit'],
+    flush: ['limit', 'isFinal'],
     publish: ['channel', 'payload', 'fansOut', 'settleTime'],
     queueLength: ['queue'],
     read: ['receiver', 'queue', 'options'],

@@ -158,3 +158,44 @@ it.each([
     expect(setTimer.mock.results.filter(({ value }) => value.hasRef())).toHaveLength(1);
     setTimer.mockRestore();
 });
+
+describe('before the first heartbeat', () => {
+    /** A manager that has yet to hear of a broker. */
+    function setUpEmpty() {
+        const context = setUp();
+
+        context.listener.reports('remove', aServer(), 'lapsed').wake();
+        return context;
+    }
+
+    it('start() waits for one', async () => {
+        const { createQueue, listener } = setUpEmpty();
+
+        await expectToWaitFor(createQueue().start(), () => listener.adds(aServer()).wake());
+    });
+
+    it('start() waits no longer than two seconds', async () => {
+        const started = setUpEmpty().createQueue().start();
+
+        await advance(1900);
+        await expectToWaitFor(started, () => advance(100));
+    });
+
+    it.each([true, false])(
+        'the last queue keeps the manager listening if it has sent: %s',
+        async hasSent => {
+            const { createQueue, listener, manager } = setUpEmpty();
+            const queue = createQueue();
+
+            await (hasSent && queue.send('Other', {}));
+            const removed = manager.remove(manager.clusters[0]);
+
+            await advance(50);
+            expect(manager.listening).toBe(hasSent);
+            listener.adds(aServer()).wake();
+            await advance(50);
+            await removed;
+            expect(manager.listening).toBe(false);
+        },
+    );
+});

@@ -318,7 +318,7 @@ describe('on a signal', () => {
     );
 
     it.each([
-        ['a queue that is still reading warns', 'Work', 'start', 1],
+        ['a queue that is still started warns', 'Work', 'start', 1],
         ['a stopped queue stays quiet', 'Work', 'stop', 0],
         ["an rpc client's queue stays quiet", CLIENT, 'start', 0],
     ])("%s if the signal's other listener does nothing", async (_, name, method, count) => {
@@ -329,6 +329,56 @@ describe('on a signal', () => {
         await signal();
         await advance(3000);
         expect(logged('warn', 'signalIgnored')).toHaveLength(count);
+    });
+
+    it('that other code handles, only replies and queues without handleSignals are read', async () => {
+        const { createQueue, manager, native, queue } = await startQueue();
+        const others = [{ name: CLIENT }, { handleSignals: false, name: 'Own' }, { name: 'Late' }];
+
+        process.on('SIGTERM', () => {});
+        await signal();
+        expect([native.requests.closeReceiver.length, manager.isReady]).toEqual([1, false]);
+        await queue.start();
+        await Promise.all(others.map(each => createQueue(each).on('message', jest.fn()).start()));
+        expect(native.requests.read.slice(1).map(read => read.queue)).toEqual([
+            `imq:${CLIENT}`,
+            'imq:Own',
+        ]);
+        expect(process.exit).not.toHaveBeenCalled();
+    });
+
+    it.each(['finishes', 'hangs'])(
+        "that other code handles, a client's unsubscribe() waits up to a second for a handler that %s",
+        async ending => {
+            const { createQueue, handler, native } = await startQueue();
+            const finish = keepRunning(handler);
+
+            await native.deliver([aPacket()]);
+            const client = await createQueue({ name: CLIENT }).start();
+
+            process.on('SIGTERM', () => {});
+            await signal();
+            const unsubscribed = client.unsubscribe();
+
+            await advance(999);
+            expect(await isPending(unsubscribed)).toBe(true);
+            await (ending === 'finishes' ? finish() : advance(1));
+            expect(await isPending(unsubscribed)).toBe(false);
+        },
+    );
+
+    it('a running event handler finishes before the exit', async () => {
+        const { handler, native, queue } = await startQueue();
+        const finish = keepRunning(handler);
+
+        await queue.subscribe('News', handler);
+        await native.deliverEvent('1');
+        await signal();
+        await advance(500);
+        expect(process.exit).not.toHaveBeenCalled();
+        await finish();
+        await advance(0);
+        expect(process.exit).toHaveBeenCalled();
     });
 
     it('a queue with handleSignals: false registers no signal hook', async () => {

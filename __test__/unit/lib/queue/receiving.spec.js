@@ -10,6 +10,7 @@ const {
     aPacket,
     advance,
     keepRunning,
+    settle,
     startQueue,
     throwing,
 } = require('./setup.js');
@@ -193,7 +194,7 @@ describe('handlers', () => {
 
     it.each([
         ["aren't awaited by default", {}, {}, 0],
-        ["aren't awaited with safeDelivery", SAFE, {}, 0],
+        ['are awaited with safeDelivery, except for events', SAFE, {}, 1],
         ['are awaited with concurrency', {}, { concurrency: 5 }, 2],
         ['are awaited with atLeastOnce', {}, { atLeastOnce: true }, 2],
     ])('that return a thenable %s', async (_, options, managerOptions, count) => {
@@ -209,12 +210,49 @@ describe('handlers', () => {
     });
 
     it('that return a promise from another realm are awaited by default', async () => {
-        const { handler, native, onError } = await startQueue();
+        const { handler, native } = await startQueue();
+        const { promise, resolve } = runInNewContext('Promise').withResolvers();
 
-        handler.mockImplementation(() => runInNewContext('Promise').reject(FAILURE));
+        handler.mockReturnValue(promise);
         await native.deliver([aPacket()]);
-        expect(onError.mock.calls).toEqual([[FAILURE, 'OnMessage']]);
+        expect(native.outcomes).toEqual([]);
+        resolve();
+        await settle();
+        expect(native.outcomes).toHaveLength(1);
     });
+
+    it.each(['subclass', 'instance'])(
+        "never have a %s's own then() called by default",
+        async kind => {
+            const { handler, native, queue } = await startQueue();
+            const then = jest.fn();
+            class Query extends Promise {}
+            const result = kind === 'subclass' ? new Query(() => {}) : new Promise(() => {});
+
+            Object.assign(kind === 'subclass' ? Query.prototype : result, { then });
+            await queue.subscribe('News', handler.mockReturnValue(result));
+            await native.deliver([aPacket()]);
+            await native.deliverEvent('1');
+            expect([handler.mock.calls.length, then.mock.calls.length]).toEqual([2, 0]);
+        },
+    );
+
+    it.each([
+        ['is acknowledged with safeDelivery', SAFE, {}, 'job', 'finished'],
+        ['runs again with atLeastOnce', {}, { atLeastOnce: true }, 'job', 'finishedAfterDestroy'],
+        ['runs again if it is a call', SAFE, {}, undefined, 'finishedAfterDestroy'],
+    ])(
+        'have a message that finishes after destroy() and %s',
+        async (_, options, manager, job, outcome) => {
+            const { handler, native, queue } = await startQueue(options, manager);
+            const finish = keepRunning(handler);
+
+            await native.deliver([aPacket(job && { message: job })]);
+            await queue.destroy();
+            await finish();
+            expect(native.outcomes).toMatchObject([{ outcome }]);
+        },
+    );
 
     describe.each([
         ['throw', throwing(FAILURE)],

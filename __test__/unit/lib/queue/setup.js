@@ -72,7 +72,13 @@ async function startQueue(queueOptions, managerOptions) {
     const onError = jest.fn();
     const queue = context.createQueue(queueOptions).on('message', handler).on('error', onError);
 
-    await queue.start();
+    const started = queue.start();
+
+    // Without a broker, `start()` waits for one.
+    for (let ms = 0; ms <= 2000 && (await time.isPending(started)); ms += 10) {
+        await time.advance(10);
+    }
+    await started;
     await time.advance(DISCOVERY_MS);
     return { ...context, handler, native: context.natives[0], onError, queue };
 }

@@ -11,7 +11,6 @@ const {
     startQueue,
 } = require('./setup.js');
 
-const POLL_MS = 5;
 const AT_LEAST_ONCE = { atLeastOnce: true };
 
 /** Lets a shutdown take every step that it can, and resolves with whether it's still pending. */
@@ -19,7 +18,7 @@ async function isStillPending(shutdown) {
     const outcome = shutdown.catch(() => {});
 
     for (let step = 0; step < 4; step += 1) {
-        await advance(POLL_MS);
+        await settle();
     }
     return isPending(outcome);
 }
@@ -168,12 +167,63 @@ describe('manager.shutdown()', () => {
         await expect(shutdown).rejects.toMatchObject({ unfinished: 0 });
     });
 
-    it("rejects start() on a queue that it has ended, and doesn't reconnect", async () => {
+    it('makes start() and subscribe() do nothing on a queue that it has ended', async () => {
         const { manager, natives, queue } = await startQueue();
 
-        await isStillPending(manager.shutdown());
-        await expect(queue.start()).rejects.toThrow('its manager has been shut down');
+        await manager.shutdown();
+        expect(await queue.start()).toBe(queue);
+        await queue.subscribe('News', jest.fn());
         expect(natives).toHaveLength(1);
+    });
+
+    it('ignores a message that failed before it began', async () => {
+        const { manager, native, queue } = await startQueue();
+
+        await queue.send('Other', {});
+        await native.fail(native.sent);
+        await expect(manager.shutdown()).resolves.toBeUndefined();
+    });
+
+    it('keeps a subscription for the event handlers that were running, but not for later ones', async () => {
+        const { manager, native, queue } = await startQueue();
+        const onEvent = jest.fn();
+        const [finishEarly, finishLate] = [keepRunning(onEvent), keepRunning(onEvent)];
+
+        await queue.subscribe('News', onEvent);
+        await native.deliverEvent('1');
+        const shutdown = manager.shutdown();
+
+        await isStillPending(shutdown);
+        await native.deliverEvent('2');
+        expect(native.requests.closeReceiver).toHaveLength(1);
+        await finishEarly();
+        expect([await isStillPending(shutdown), native.requests.closeReceiver.length]).toEqual([
+            true,
+            2,
+        ]);
+        await finishLate();
+        expect(await isStillPending(shutdown)).toBe(false);
+        expect(native.requests.flush).toMatchObject([{ isFinal: true }]);
+    });
+
+    it('ends an "await using" block, unless the block has already seen it fail', async () => {
+        for (const isExplicit of [false, true]) {
+            const { manager, native, queue } = await startQueue();
+
+            await queue.send('Other', {});
+            native.stall('flush');
+            const shutdown = isExplicit && manager.shutdown().catch(() => {});
+            const disposed = manager[Symbol.asyncDispose]().then(
+                () => false,
+                () => true,
+            );
+
+            await settle();
+            await native.fail(native.sent);
+            await native.finish('flush');
+            await shutdown;
+            expect([await disposed, native.close.mock.calls.length]).toEqual([!isExplicit, 1]);
+        }
     });
 
     it('resolves without queues, and lets a later queue restart the manager', async () => {
@@ -181,8 +231,10 @@ describe('manager.shutdown()', () => {
         const first = manager.shutdown();
 
         await first;
-        await createQueue().on('message', jest.fn()).start();
-        await settle();
+        const started = createQueue().on('message', jest.fn()).start();
+
+        await advance(2000);
+        await started;
         expect(natives[0].requests.read).toHaveLength(1);
         const second = manager.shutdown();
 

@@ -78,6 +78,9 @@ async function checkHandshake({ address, endpoint }, { password, tls, username }
 function singleBroker(/** @type {Server} */ server) {
     return {
         all: () => [server],
+        awaitsFirstBroker: false,
+        blockUntilFirstBroker() {},
+        async firstBroker() {},
         get: () => server,
         hasList: false,
         heartbeats: undefined,

@@ -163,10 +163,8 @@ fn destroyed_queue_stops_waiting_out_an_outage() {
         report_all(&mut fleet, membership);
         fleet.run(60_000);
         let closing = fleet.begin(Request::CloseSender(1, ms(0)));
-        fleet.run(4900);
+        fleet.run(limit - 100);
         assert_eq!((fleet.result(closing), fleet.result(event)), (None, None));
-        fleet.run(limit - 5000);
-        assert_eq!(fleet.result(closing), None);
         fleet.run(1500);
         assert_eq!(fleet.result(closing), Some(Ok(0)));
         assert_eq!(fleet.result(event), Some(Err(Failure::OutcomeUnknown)));
