@@ -1,19 +1,21 @@
 'use strict';
 
-// Compiles and runs the service and client from docs/production.md, unchanged, in a user's project.
+// Compiles and runs the service, client and gateway from examples/production in a user's project.
 
 const { spawn } = require('node:child_process');
 const { once } = require('node:events');
 const fs = require('node:fs');
+const { Agent, request } = require('node:http');
 const { join } = require('node:path');
 const { createInterface } = require('node:readline');
+const { text } = require('node:stream/consumers');
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { freePort } = require('../support/ports.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
 const { EXAMPLE, compileExample } = require('../support/production-example.js');
 const { monotonicNow, waitFor } = require('../../harness/wait.js');
-const { ROOT } = require('../support/repository.js');
+const { ROOT, readSource } = require('../support/repository.js');
 
 const CALL_INTERVAL_MS = 50;
 const HANDLER_MS = 1500;
@@ -35,6 +37,14 @@ describe.each(['service.ts', 'client.ts', 'orders.ts'])('%s', file => {
     it('fits the width of the page', () => {
         expect(code.split('\n').filter(line => line.length > MAX_COLUMNS)).toEqual([]);
     });
+});
+
+it("docs/shutdown.md quotes the gateway's shutDown()", () => {
+    const [code] = /^async function shutDown.*?^}$/ms.exec(
+        readSource('examples/production/gateway.ts'),
+    );
+
+    expect(readSource('docs/shutdown.md')).toContain(code);
 });
 
 describe('the production example', () => {
@@ -130,6 +140,25 @@ describe('the production example', () => {
         await waitFor(async () => (await probe(port))?.status === 503, 30_000);
         service.kill('SIGTERM');
         expect(await service.exited).toEqual([0, null]);
+    });
+
+    it('a gateway answers its last request, and closes that keep-alive connection', async () => {
+        const [port, probes] = [await freePort(), await freePort()];
+        const service = start('service.js', { PROBES_PORT: await freePort() });
+        const gateway = start('gateway.js', { PORT: port, PROBES_PORT: probes });
+        const agent = new Agent({ keepAlive: true });
+
+        service.lines.on('line', line => runs.push(line));
+        await waitFor(async () => (await probe(probes))?.ok, 30_000);
+        const options = { agent, host: '127.0.0.1', method: 'POST', path: '/a', port };
+        const responded = once(request(options).end(), 'response');
+
+        await waitFor(() => runs.includes('placing a'), 30_000);
+        gateway.kill('SIGTERM');
+        const [response] = await responded;
+
+        expect([await text(response), response.headers.connection]).toEqual(['placed a', 'close']);
+        expect(await gateway.exited).toEqual([0, null]);
     });
 
     it('answers every call promptly during a rolling deploy, without duplicates', async () => {

@@ -1,6 +1,6 @@
 'use strict';
 
-// Runs the production example's shutdown recipe in processes that use the packed tarball.
+// Runs the production example's shutdown recipes in processes that use the packed tarball.
 
 const { mkdirSync, symlinkSync } = require('node:fs');
 const { join } = require('node:path');
@@ -9,15 +9,27 @@ const { CommandProcess } = require('../../harness/command-process.js');
 const { directory: coreDirectory } = require('../../harness/imqueue.js');
 const { monotonicNow, waitFor } = require('../../harness/wait.js');
 const { startFleet } = require('../../lib/testing/index.js');
+const { HAS_OLDER_RPC, readExample } = require('../support/production-example.js');
 const { Project } = require('../support/project.js');
-const { ROOT, readSource } = require('../support/repository.js');
+const { ROOT } = require('../support/repository.js');
 
-const [RECIPE] = /^async function shutDown.*'SIGINT', shutDown\);$/ms.exec(
-    readSource('examples/production/service.ts'),
+const LISTENERS = /^for \(const signal.*?^}$/ms;
+const [RECIPE, GATEWAY_RECIPE] = ['service.ts', 'gateway.ts'].map(
+    file => /^(const server|async function shutDown).*^}$/ms.exec(readExample(file))[0],
 );
+/** The earlier recipe, which users still have, has these listeners and no `handleSignals`. */
+const EARLIER_LISTENERS = `
+process.removeAllListeners('SIGTERM').on('SIGTERM', shutDown);
+process.removeAllListeners('SIGINT').on('SIGINT', shutDown);`;
 const FIXTURE = require.resolve('../support/fixtures/shutdown-process.js');
-const ROLES = ['service', 'worker', 'job'];
-const DEPLOYS = 10;
+const ROLES = ['service', 'gateway', 'worker', 'job'];
+/** Ten deploys with the recipe, and then one with the earlier one. */
+const DEPLOYS = [
+    ...Array.from({ length: 10 }, (_, index) => ({
+        signal: ['SIGTERM', 'SIGINT', 'SIGHUP'][index % 3],
+    })),
+    { isEarlier: true, signal: 'SIGTERM' },
+];
 const FOREVER_MS = 600_000;
 
 const project = new Project();
@@ -28,12 +40,16 @@ const eventsOf = (name, programs = processes) =>
 const idsOf = (name, programs) => eventsOf(name, programs).map(({ id }) => id);
 
 /** Starts a process and waits until it's ready. `timeoutMs` replaces the recipe's limit. */
-async function start(role, { timeoutMs = 20_000, ...options }) {
+async function start(role, { isEarlier, timeoutMs = 20_000, ...options }) {
+    const recipe = (role === 'gateway' ? GATEWAY_RECIPE : RECIPE).replace('20_000', timeoutMs);
     const program = new CommandProcess(join(project.directory, 'main.js'), {
         ...options,
         brokers: fleet.brokers.map(({ address }) => address),
+        // A recipe that removes no listeners must also work for clients that are created later.
+        listensFirst: !isEarlier && !HAS_OLDER_RPC,
         project: project.directory,
-        recipe: RECIPE.replace('20_000', timeoutMs),
+        queueOptions: isEarlier ? {} : { handleSignals: false },
+        recipe: isEarlier ? recipe.replace(LISTENERS, EARLIER_LISTENERS) : recipe,
         role,
     });
 
@@ -42,12 +58,22 @@ async function start(role, { timeoutMs = 20_000, ...options }) {
     return program;
 }
 
-/** Sends SIGTERM, and resolves with the exit code and how long that took. */
-async function stop(program) {
+/** Sends a signal, and resolves with the exit code and how long that took. */
+async function stop(program, signal = 'SIGTERM') {
     const signaledAt = monotonicNow();
 
-    program.signal('SIGTERM');
+    program.signal(signal);
     return { code: await program.exited, ms: monotonicNow() - signaledAt };
+}
+
+/** Sends a task through a gateway, and resolves with the response's body or the error. */
+function post(gateway, task) {
+    const [{ port }] = eventsOf('ready', [gateway]);
+    const url = `http://127.0.0.1:${port}/${encodeURIComponent(JSON.stringify(task))}`;
+
+    return fetch(url, { method: 'POST' })
+        .then(response => response.text())
+        .catch(error => `${task.id}: ${error.cause ?? error}`);
 }
 
 const started = (program, id) =>
@@ -81,38 +107,56 @@ afterEach(async () => {
 });
 
 describe.each([false, true])('with atLeastOnce: %s', atLeastOnce => {
-    it('ten deploys under load fail and repeat nothing', async () => {
-        const [sent, exits] = [[], []];
-        const startAll = () => Promise.all(ROLES.map(role => start(role, { atLeastOnce })));
+    it('deploys under load fail and repeat nothing', async () => {
+        const [sent, exits, responses] = [[], [], []];
+        const startAll = ({ isEarlier } = {}) =>
+            Promise.all(ROLES.map(role => start(role, { atLeastOnce, isEarlier })));
+        const sentTo = role => sent.filter(({ to }) => to === role).map(({ id }) => id);
+        const isBusy = ({ events }) =>
+            events.some(({ event, ms }) => ['started', 'forwarded'].includes(event) && ms > 4000);
+        // A load balancer lets its requests reach a gateway before that's stopped.
+        const forwarded = () => {
+            const ids = sentTo('gateway');
+
+            return waitFor(() => new Set(idsOf('forwarded')).isSupersetOf(new Set(ids)), 30_000);
+        };
 
         sender = await start('sender', { atLeastOnce });
-        let current = await startAll();
+        let current = await startAll(DEPLOYS[0]);
 
         timer = setInterval(() => {
             const number = sent.length;
             const to = ROLES[number % ROLES.length];
 
             sent.push({ id: `${to} ${number}`, ms: (number * 250) % 5250, to });
-            sender.call('send', sent.at(-1));
+            if (to === 'gateway') {
+                responses.push(post(current[ROLES.indexOf(to)], sent.at(-1)));
+            } else {
+                sender.call('send', sent.at(-1));
+            }
         }, 10);
-        for (let deploy = 0; deploy < DEPLOYS; deploy += 1) {
+        for (const [index, { signal }] of DEPLOYS.entries()) {
             const old = current;
-            const isBusy = program => eventsOf('started', [program]).some(({ ms }) => ms > 4000);
 
-            await waitFor(() => old.every(isBusy), 30_000);
-            current = await startAll();
-            exits.push(...old.map(stop));
+            [current] = await Promise.all([
+                startAll(DEPLOYS[index + 1]),
+                waitFor(() => old.every(isBusy), 30_000),
+            ]);
+            await forwarded();
+            exits.push(...old.map(program => stop(program, signal)));
         }
         clearInterval(timer);
-        const calls = sent.filter(({ to }) => to === 'service').map(({ id }) => id);
-        const expected = [...sent.map(({ id }) => id), ...calls.map(id => `receipt ${id}`)].sort();
+        const [calls, requests] = [sentTo('service'), sentTo('gateway')];
+        const receipts = [...calls, ...requests].map(id => `receipt ${id}`);
+        const expected = [...sent.map(({ id }) => id), ...receipts].sort();
         const isOver = () =>
             idsOf('finished').length >= expected.length && idsOf('answered').length >= calls.length;
 
         await waitFor(isOver, 30_000).catch(() => {});
-        exits.push(...current.map(stop));
+        exits.push(...current.map(program => stop(program)));
         expect((await Promise.all(exits)).filter(({ code }) => code !== 0)).toEqual([]);
         expect([...eventsOf('failed'), ...eventsOf('rejected')]).toEqual([]);
+        expect(await Promise.all(responses)).toEqual(requests);
         expect(idsOf('answered').sort()).toEqual(calls.sort());
         expect(idsOf('started').sort()).toEqual(expected);
         expect(idsOf('finished').sort()).toEqual(expected);

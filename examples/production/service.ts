@@ -9,6 +9,7 @@ const [manager] = clusterOptions({
 }).clusterManagers;
 const service = new Orders({
     clusterManagers: [manager],
+    handleSignals: false,
     password: process.env.REDIS_PASSWORD ?? '',
 });
 
@@ -22,9 +23,9 @@ async function shutDown() {
     process.exit();
 }
 
-// Replace rpc's listeners, which exit after a second.
-process.removeAllListeners('SIGTERM').on('SIGTERM', shutDown);
-process.removeAllListeners('SIGINT').on('SIGINT', shutDown);
+for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) {
+    process.on(signal, shutDown);
+}
 
 serveProbes(manager).listen(process.env.PROBES_PORT ?? 9465);
 await service.start();
