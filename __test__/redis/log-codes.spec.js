@@ -48,7 +48,7 @@ describe.each(Object.entries(LOGGERS))('a queue that logs to %s', (_, create) =>
     let output;
     let queue;
 
-    beforeEach(async () => {
+    async function start(options) {
         const brokers = fleet.brokers.map(({ host, port }) => `${host}:${port}`);
         const stream = new Writable({
             write(chunk, _encoding, done) {
@@ -62,9 +62,10 @@ describe.each(Object.entries(LOGGERS))('a queue that logs to %s', (_, create) =>
         queue = new core.ClusteredRedisQueue('Work', {
             clusterManagers: [manager],
             logger: Object.assign(create(stream), { info() {} }),
+            ...options,
         });
         await queue.on('message', callApi).start();
-    });
+    }
 
     afterEach(async () => {
         await queue.destroy();
@@ -83,6 +84,8 @@ describe.each(Object.entries(LOGGERS))('a queue that logs to %s', (_, create) =>
     }
 
     it("gets a line for each failed message, with the message's ID and the error", async () => {
+        // Without a lease, each rejection would also be unhandled, which fails a Jest test.
+        await start({ safeDelivery: true });
         const ids = await Promise.all([1, 2, 3].map(number => queue.send('Work', { number })));
 
         expect(await logged(3)).toEqual(
@@ -95,6 +98,7 @@ describe.each(Object.entries(LOGGERS))('a queue that logs to %s', (_, create) =>
     });
 
     it('gets eventHandlerFailed when an event handler fails', async () => {
+        await start();
         await queue.subscribe('Work', callApi);
         await queue.publish({});
 
@@ -106,6 +110,7 @@ describe.each(Object.entries(LOGGERS))('a queue that logs to %s', (_, create) =>
     });
 
     it("gets decodeFailed when a packet can't be decoded", async () => {
+        await start();
         await fleet.brokers[0].call('LPUSH', 'imq:Work', 'no packet');
 
         expect(await logged(1)).toEqual([

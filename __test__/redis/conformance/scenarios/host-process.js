@@ -248,16 +248,25 @@ exports[
     { brokers: 1 },
 );
 
-exports["signals: a queue warns if it's still reading after SIGTERM"] = scenario(
-    async world => {
-        await world.send(await world.queue());
-        process.once('SIGTERM', () => {}).kill(process.pid, 'SIGTERM');
-        await world.expect('signalIgnored is logged', () =>
-            /Work .*SIGTERM.*signalIgnored/.test(world.warnings),
-        );
-    },
-    { brokers: 1 },
-);
+exports["signals: a queue stops reading after SIGTERM, and warns if the process doesn't exit"] =
+    scenario(
+        async (world, broker) => {
+            await world.send(await world.queue());
+            await world.expectEqual('it reads until then', () => world.lost, 0);
+            process.once('SIGTERM', () => {}).kill(process.pid, 'SIGTERM');
+            await world.expectMatch(
+                'signalIgnored is logged',
+                () => linesWith(world, 'signalIgnored'),
+                'Work stopped taking messages after SIGTERM',
+            );
+            world.checkEqual(
+                'it has no reader',
+                await world.connections(broker, 'Work:reader'),
+                [],
+            );
+        },
+        { brokers: 1 },
+    );
 
 exports['signals: SIGTERM flushes the last messages of a destroyed queue'] = {
     brokers: 1,
@@ -408,13 +417,26 @@ for (const [name, manager] of [
     };
 }
 
-/** Ways that a handler can shut down its own worker, and whether the job then runs again. */
+/**
+ * Ways that a handler can shut down its own worker, whether the job then runs again, and the
+ * manager's options.
+ */
 const EXITS = {
-    'destroy()': ['await mustFinish(queue.destroy());', true],
+    'destroy()': ['await mustFinish(queue.destroy());', false],
+    'destroy() and then rejects': [
+        "await mustFinish(queue.destroy()); throw new Error('no');",
+        true,
+    ],
+    'destroy() with atLeastOnce': [
+        'await mustFinish(queue.destroy());',
+        true,
+        { atLeastOnce: true },
+    ],
     'process.exit()': ['process.exit();', true],
     'stop() and a deferred destroy()': [
         'await mustFinish(queue.stop()); setImmediate(() => mustFinish(queue.destroy()));',
         false,
+        { atLeastOnce: true },
     ],
     // The way that the warning recommends, where the handler itself ends the wait.
     'a function that waits for it, and then for setImmediate(),': [
@@ -423,10 +445,11 @@ const EXITS = {
         new Promise(resolve => (onFinished = resolve)).then(() => setImmediate(() => mustFinish(queue.destroy())));
         try { await new Promise(setImmediate); } finally { onFinished(); }`,
         false,
+        { atLeastOnce: true },
     ],
 };
 
-for (const [name, [exit, runsAgain]] of Object.entries(EXITS)) {
+for (const [name, [exit, runsAgain, manager]] of Object.entries(EXITS)) {
     exports[
         `process: a job that calls ${name} ${runsAgain ? 'is requeued with a warning' : 'only runs once'}`
     ] = {
@@ -440,7 +463,12 @@ for (const [name, [exit, runsAgain]] of Object.entries(EXITS)) {
                 queue.on('message', async () => { print('ran'); ${exit} });
                 await queue.start();
                 ${world.isControl ? 'setTimeout(process.exit, 2000);' : ''}`,
-                { kind: world.kind, name: 'Work', options: SAFE },
+                {
+                    kind: world.kind,
+                    manager: world.isControl ? {} : manager,
+                    name: 'Work',
+                    options: SAFE,
+                },
             );
             const exited = once(child, 'exit');
             const output = (await child.stdout.toArray()).join('');

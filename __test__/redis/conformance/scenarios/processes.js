@@ -203,13 +203,19 @@ exports['handler failures are emitted as errors, and send() rejects bad argument
     control: false,
     async run(world) {
         const queue = await world.queue();
-        const errors = [];
+        const [errors, unhandled] = [[], []];
 
+        process.on('unhandledRejection', error => unhandled.push(error.message));
         queue.on('error', error => errors.push(error.message));
         queue.prependListener('message', () => JSON.parse('{'));
         queue.on('message', () => Promise.reject(new Error('rejected')));
         await Promise.all(times(10, () => world.send(queue)));
         await world.expectEqual('each failure is emitted', () => errors.length, 20);
+        await world.expectEqual(
+            'each rejection is also unhandled',
+            () => unhandled,
+            times(10, () => 'rejected'),
+        );
         for (const [message, delay, Type] of [
             [{ big: 1n }, 0, TypeError],
             [{}, Infinity, RangeError],
