@@ -102,6 +102,13 @@ exports.QUICK_SCENARIOS = [
     'signals: a job finishes after SIGTERM when a NestJS-style hook sends and re-raises it',
     'packets: only packets with the same UUID and content count as duplicates, with safeDelivery',
 
+    // A process's start and end
+    'signals: a worker whose own listener closes its database takes no more jobs',
+    'shutdown(): event handlers that wait for a later event get it',
+    'short scripts: jobs survive destroy() if the first heartbeat comes while start() waits',
+    'listener results: a rejection ends the process and spares the backlog, by default',
+    "finished jobs: those that outlive their worker's destroy() aren't requeued",
+
     // Credentials, permissions and TLS
     'URLs: each broker can have its own password, and none is ever exposed',
     'credentials: a connection that starts getting NOAUTH is replaced',

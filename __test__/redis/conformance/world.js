@@ -137,7 +137,8 @@ class World extends Checks {
 
     /**
      * Returns the source of a program that runs `body` with `manager`, `messages`, an unstarted
-     * `queue` and the functions of harness/must-finish.js in scope.
+     * `queue` and the functions of harness/must-finish.js in scope. With `name: null`, there's no
+     * queue, which would keep the manager in use.
      */
     script(body, { kind = 'ours', manager, messages = [], name = 'Sender', options }) {
         return `const { createManager } = require(${JSON.stringify(__filename)});
@@ -145,7 +146,7 @@ class World extends Checks {
             const { mustExitExplicitly, mustFinish } = require(${JSON.stringify(require.resolve('../../../harness/must-finish.js'))});
             const { core } = require(${JSON.stringify(require.resolve('../../../harness/imqueue.js'))});
             const manager = createManager('${kind}', { ...${JSON.stringify(manager)}, port: ${this.fleet.port} });
-            const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify({ ...this.#credentials, ...options })}, clusterManagers: [manager], logger: silentLogger });
+            const queue = ${name !== null} && new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify({ ...this.#credentials, ...options })}, clusterManagers: [manager], logger: silentLogger });
             const messages = ${JSON.stringify(messages)};
             (async () => { ${body} })();`;
     }

@@ -1,0 +1,65 @@
+'use strict';
+
+// With only `safeDelivery`, as in @imqueue/job, a job that has finished doesn't run again.
+
+const { keys } = require('./helpers.js');
+const { WITH_JOB, pushJobs, startProgram } = require('./program-helpers.js');
+
+/** Counts the jobs that are waiting or leased as received, since a worker would run them. */
+async function receiveRemaining(world, broker) {
+    for (const key of ['imq-job:Work', ...(await keys(world, 'imq-job:Work:worker:*'))]) {
+        for (const packet of await broker.call('LRANGE', key, 0, -1)) {
+            world.receive(JSON.parse(packet).message.job);
+        }
+    }
+}
+
+exports["finished jobs: those that outlive their worker's destroy() aren't requeued"] = {
+    brokers: 1,
+    async run(world, broker) {
+        await pushJobs(world, broker, 50);
+        const program = startProgram(
+            world,
+            `${WITH_JOB}
+            const [jobWorker, jobPublisher] = [worker(), publisher('Other')];
+            const [allRunning, destroyed] = [Promise.withResolvers(), Promise.withResolvers()];
+            let running = 0;
+            jobWorker.onPop(async ({ number }) => {
+                if (++running === 50) allRunning.resolve();
+                await destroyed.promise;
+                say(number);
+            });
+            await Promise.all([jobPublisher.start(), jobWorker.start(), allRunning.promise]);
+            await jobWorker.destroy();
+            destroyed.resolve();`,
+            { name: null },
+        );
+
+        await world.expectEqual('every job finishes', () => world.lost, 0, 20_000);
+        await world.expectEqual('no lease is left', () => keys(world, '*:worker:*'), []);
+        program.child.kill('SIGKILL');
+        await receiveRemaining(world, broker);
+    },
+};
+
+exports['finished jobs: five kills of a worker repeat at most two each'] = {
+    brokers: 1,
+    // With either manager, it's down to luck whether the last acknowledgment beats the kill.
+    control: false,
+    async run(world, broker) {
+        world.allowedDuplicates = 10;
+        await pushJobs(world, broker, 250);
+        for (let round = 0; round < 5; round += 1) {
+            const program = startProgram(
+                world,
+                `${WITH_JOB}
+                let count = 0;
+                await worker().onPop(({ number }) => void (++count === 40 ? kill('SIGKILL') : say(number))).start();`,
+                { name: null },
+            );
+
+            await program.ended('SIGKILL');
+        }
+        await receiveRemaining(world, broker);
+    },
+};
