@@ -448,7 +448,9 @@ class Queue {
         if (this.#handlesSignals) {
             watchSignals(this, isHeld || this.runningCount > 0);
             if (!isHeld && this.runningCount > 0) {
-                this.finishHandlers().then(this.#updateSignalWatch);
+                // A hook may raise its signal again as soon as these finish. If we stopped
+                // listening just then, it would be caught but never delivered.
+                this.finishHandlers().then(() => hasReceivedSignal() || this.#updateSignalWatch());
             }
         }
     };

@@ -56,19 +56,21 @@ let isShuttingDown = false;
  * @type {(queue: Parameters<typeof queues.add>[0], hasWork: boolean) => void}
  */
 function watchSignals(queue, hasWork) {
-    if (hasWork) {
-        if (!queues.has(queue) && queues.add(queue).size === 1) {
-            listen();
-        }
-        // After a signal, we keep listening. If we stopped just as another listener raised it
-        // again, it would be caught but never delivered.
-    } else if (queues.delete(queue) && queues.size === 0 && !received) {
-        SIGNALS.forEach(signal => process.off(signal, onSignal));
+    const wasEmpty = queues.size === 0;
+
+    queues[hasWork ? 'add' : 'delete'](queue);
+    if (wasEmpty !== (queues.size === 0)) {
+        updateListeners();
     }
 }
 
 /** Our listener goes first, or it would miss `once` listeners, which are removed as they run. */
-function listen() {
+function updateListeners() {
+    if (queues.size === 0 && !isShuttingDown) {
+        emitter.off('removeListener', keepListening);
+        SIGNALS.forEach(signal => process.off(signal, onSignal));
+        return;
+    }
     for (const signal of SIGNALS.filter(name => !process.listeners(name).includes(onSignal))) {
         process.prependListener(signal, onSignal);
     }
@@ -164,14 +166,14 @@ function hideListener(signal, schedule) {
     schedule(() => {
         emitter.off('removeListener', buffer).on('removeListener', keepListening);
         observers.forEach(observer => emitter.on('removeListener', /** @type {any} */ (observer)));
-        listen();
+        updateListeners();
         removals.forEach(removal => emitter.emit('removeListener', ...removal));
     });
 }
 
 function keepListening(/** @type {any} */ event) {
     if (SIGNALS.includes(event) && process.listenerCount(event) === 0) {
-        listen();
+        updateListeners();
     }
 }
 

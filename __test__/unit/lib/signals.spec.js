@@ -89,14 +89,13 @@ describe('a signal', () => {
         expect(process.listeners('removeListener')).toContain(observer);
     });
 
-    it('is still caught after the last queue is gone, since a hook may raise it again', async () => {
+    it("leaves no listener once a hook has destroyed the queues, so that it's raised again", async () => {
         const { cancel } = addQueue();
 
         process.once('SIGTERM', () => {});
         await signal();
         cancel();
-        await signal();
-        expect(process.exit).toHaveBeenCalledTimes(1);
+        expect(process.listenerCount('SIGTERM')).toBe(0);
     });
 
     it('is no longer caught once the last queue is gone', () => {

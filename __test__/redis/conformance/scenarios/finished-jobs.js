@@ -42,6 +42,33 @@ exports["finished jobs: those that outlive their worker's destroy() aren't reque
     },
 };
 
+exports["finished jobs: those that fail after a SIGTERM hook's destroy() are kept"] = {
+    brokers: 1,
+    async run(world, broker) {
+        await pushJobs(world, broker, 10);
+        const program = startProgram(
+            world,
+            `${WITH_JOB}
+            const [jobWorker, destroyed] = [worker(), Promise.withResolvers()];
+            let running = 0;
+            process.on('SIGTERM', async () => {
+                await jobWorker.destroy();
+                destroyed.resolve();
+                setImmediate(() => process.exit());
+            });
+            await jobWorker.onPop(async () => {
+                if (++running === 10) kill('SIGTERM');
+                await destroyed.promise;
+                throw new Error('the database is closed');
+            }).start();`,
+            { name: null },
+        );
+
+        await program.ended(0);
+        await receiveRemaining(world, broker);
+    },
+};
+
 exports['finished jobs: five kills of a worker repeat at most two each'] = {
     brokers: 1,
     // With either manager, it's down to luck whether the last acknowledgment beats the kill.

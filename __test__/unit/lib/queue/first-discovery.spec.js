@@ -174,11 +174,13 @@ describe('before the first heartbeat', () => {
         await expectToWaitFor(createQueue().start(), () => listener.adds(aServer()).wake());
     });
 
-    it('start() waits no longer than two seconds', async () => {
-        const started = setUpEmpty().createQueue().start();
+    it("all of a manager's start() calls together wait no longer than two seconds", async () => {
+        const { createQueue } = setUpEmpty();
+        const started = createQueue().start();
 
         await advance(1900);
         await expectToWaitFor(started, () => advance(100));
+        expect(await isPending(createQueue().start())).toBe(false);
     });
 
     it.each([true, false])(
