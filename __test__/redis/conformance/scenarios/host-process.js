@@ -422,7 +422,7 @@ for (const [name, manager] of [
  * manager's options.
  */
 const EXITS = {
-    'destroy()': ['await mustFinish(queue.destroy());', false],
+    'destroy()': ['await mustFinish(queue.destroy());', true],
     'destroy() and then rejects': [
         "await mustFinish(queue.destroy()); throw new Error('no');",
         true,

@@ -238,7 +238,7 @@ describe('handlers', () => {
     );
 
     it.each([
-        ['is acknowledged with safeDelivery', SAFE, {}, 'job', 'finished'],
+        ['runs again with safeDelivery', SAFE, {}, 'job', 'finishedAfterDestroy'],
         ['runs again with atLeastOnce', {}, { atLeastOnce: true }, 'job', 'finishedAfterDestroy'],
         ['runs again if it is a call', SAFE, {}, undefined, 'finishedAfterDestroy'],
     ])(

@@ -5,7 +5,7 @@
 //! exceptions:
 //!
 //! - If the handler fails or the router gives up on a reply, the message is retried.
-//! - If a handler finishes after `destroy()` without replying, the message is usually requeued, since
+//! - If a handler finishes after `destroy()` without replying, the message is requeued, since
 //!   core may have rejected the reply. It's retried instead if there was an uncaught exception.
 //! - With `atLeastOnce`, a reply that's stored on a different broker than its request holds the
 //!   lease until the client takes it, a minute passes or the process exits.
