@@ -165,13 +165,14 @@ function hideListener(signal, schedule) {
     emitter.removeAllListeners('removeListener').on('removeListener', buffer).off(signal, onSignal);
     schedule(() => {
         emitter.off('removeListener', buffer).on('removeListener', keepListening);
+        // `rawListeners()` is typed as returning bare functions, which `on()` doesn't accept.
         observers.forEach(observer => emitter.on('removeListener', /** @type {any} */ (observer)));
         updateListeners();
         removals.forEach(removal => emitter.emit('removeListener', ...removal));
     });
 }
 
-function keepListening(/** @type {any} */ event) {
+function keepListening(/** @type {NodeJS.Signals} */ event) {
     if (SIGNALS.includes(event) && process.listenerCount(event) === 0) {
         updateListeners();
     }

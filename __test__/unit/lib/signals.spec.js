@@ -98,7 +98,7 @@ describe('a signal', () => {
         expect(process.listenerCount('SIGTERM')).toBe(0);
     });
 
-    it('is no longer caught once the last queue is gone', () => {
+    it('stops being caught once the last queue is gone', () => {
         const counts = () => SIGNALS.map(name => process.listenerCount(name));
         const [first, second] = [addQueue(), addQueue()];
 

@@ -98,7 +98,7 @@ impl HealthMonitor {
         self.due_before = self.due_before.max(now.saturating_sub(self.round_trip));
     }
 
-    /// Whether a broker shows no sign of life. Unlike [`Health::is_suspect`], this gives a large
+    /// Whether a broker has stopped responding. Unlike [`Health::is_suspect`], this gives a large
     /// request no extra time.
     pub(super) fn is_unresponsive(&self, broker: &BrokerRecord) -> bool {
         let limit = self.plausible_round_trip() + self.config.slow_after;
