@@ -533,6 +533,7 @@ class Queue {
         const receiver = new Reader(++lastId, transport, {
             hasConcurrencyLimit: settings.concurrency !== undefined,
             hasLeases: settings.leaseTtl !== undefined,
+            hasStartedQueue: () => this.#pool.startedQueues.size > 0,
             imq: this.#imq,
             isAtLeastOnce: managerSettings.atLeastOnce,
             isAwaited: awaitedResults(managerSettings, settings.leaseTtl !== undefined),

@@ -107,6 +107,7 @@ exports.QUICK_SCENARIOS = [
     'shutdown(): event handlers that wait for a later event get it',
     'short scripts: jobs survive destroy() if the first heartbeat comes while start() waits',
     'listener results: a rejection ends the process and spares the backlog, by default',
+    "finished jobs: those that outlive their worker's destroy() aren't requeued",
     "finished jobs: those that fail after a SIGTERM hook's destroy() are kept",
 
     // Credentials, permissions and TLS

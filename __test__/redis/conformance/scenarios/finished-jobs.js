@@ -14,6 +14,34 @@ async function receiveRemaining(world, broker) {
     }
 }
 
+exports["finished jobs: those that outlive their worker's destroy() aren't requeued"] = {
+    brokers: 1,
+    async run(world, broker) {
+        await pushJobs(world, broker, 50);
+        const program = startProgram(
+            world,
+            `${WITH_JOB}
+            const [jobWorker, jobPublisher] = [worker(), publisher('Other')];
+            const [allRunning, destroyed] = [Promise.withResolvers(), Promise.withResolvers()];
+            let running = 0;
+            jobWorker.onPop(async ({ number }) => {
+                if (++running === 50) allRunning.resolve();
+                await destroyed.promise;
+                say(number);
+            });
+            await Promise.all([jobPublisher.start(), jobWorker.start(), allRunning.promise]);
+            await jobWorker.destroy();
+            destroyed.resolve();`,
+            { name: null },
+        );
+
+        await world.expectEqual('every job finishes', () => world.lost, 0, 20_000);
+        await world.expectEqual('no lease is left', () => keys(world, '*:worker:*'), []);
+        program.child.kill('SIGKILL');
+        await receiveRemaining(world, broker);
+    },
+};
+
 exports["finished jobs: those that fail after a SIGTERM hook's destroy() are kept"] = {
     brokers: 1,
     async run(world, broker) {

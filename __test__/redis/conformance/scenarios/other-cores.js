@@ -200,7 +200,7 @@ exports['core 3.5.2+: destroying a busy safeDelivery worker loses nothing'] = {
                 world.check('no handler runs after destroy()', !isDestroyed);
                 handled += 1;
                 await sleep(round % 2);
-                await worker.send('Replies', message).catch(() => {});
+                await worker.send('Replies', message);
             });
             await worker.start();
             if (round < 5) {

@@ -238,17 +238,21 @@ describe('handlers', () => {
     );
 
     it.each([
-        ['runs again with safeDelivery', SAFE, {}, 'job', 'finishedAfterDestroy'],
-        ['runs again with atLeastOnce', {}, { atLeastOnce: true }, 'job', 'finishedAfterDestroy'],
-        ['runs again if it is a call', SAFE, {}, undefined, 'finishedAfterDestroy'],
+        ['is done with safeDelivery', {}, 'finished'],
+        ['runs again if it failed', { fails: true }, 'finishedAfterDestroy'],
+        ['runs again if its queue was the last', { isLast: true }, 'finishedAfterDestroy'],
+        ['runs again with atLeastOnce', { atLeastOnce: true }, 'finishedAfterDestroy'],
+        ['runs again if it is a call', { isCall: true }, 'finishedAfterDestroy'],
     ])(
         'have a message that finishes after destroy() and %s',
-        async (_, options, manager, job, outcome) => {
-            const { handler, native, queue } = await startQueue(options, manager);
+        async (_, { atLeastOnce, fails, isCall, isLast }, outcome) => {
+            const { createQueue, handler, native, queue } = await startQueue(SAFE, { atLeastOnce });
             const finish = keepRunning(handler);
+            const other = await createQueue({ name: 'Other' }).start();
 
-            await native.deliver([aPacket(job && { message: job })]);
-            await queue.destroy();
+            queue.on('message', () => fails && Promise.reject(FAILURE));
+            await native.deliver([aPacket(!isCall && { message: 'job' })]);
+            await Promise.all([queue.destroy(), isLast && other.destroy()]);
             await finish();
             expect(native.outcomes).toMatchObject([{ outcome }]);
         },
