@@ -88,6 +88,15 @@ manager.sendAndConfirm('Jobs', job);
 // @ts-expect-error a job must be JSON
 manager.sendAndConfirm(queue, 'Jobs', { size: 1n });
 
+// The type of a handler in @imqueue/job.
+declare function onPop(
+    handler: (job: { to: string }) => number | void | Promise<number | void>,
+): void;
+onPop(manager.withRetries(({ to }) => to.length));
+onPop(manager.withRetries(async ({ to }) => void to.trim()));
+// @ts-expect-error the job has no such property
+onPop(manager.withRetries(({ from }) => void from));
+
 // Events.
 manager.on('add', server => {
     const { transport, type, ...others }: ClusterServer = server;
