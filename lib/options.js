@@ -8,6 +8,7 @@ const { isIPv6 } = require('node:net');
 const { checkEntries, parseEntry } = require('./discovery/broker-entry.js');
 const { MAX_MESSAGE_BYTES } = require('./queue/packet.js');
 const validate = require('./util/validate.js');
+const { checkConcurrency, copyConcurrency } = require('./queue/concurrency.js');
 
 /** @typedef {import('./util/validate.js').Check} Check */
 /** @typedef {Record<string, string | undefined>} Variables */
@@ -134,7 +135,7 @@ const MANAGER_CHECKS = {
     limitedAddress: checkAddress,
     aliveTimeoutCorrection: validate.number(0, 2 ** 31, 'milliseconds'),
     brokers: checkEntries,
-    concurrency: validate.integer(1, 1_000_000),
+    concurrency: checkConcurrency,
     credentials: checkCredentials,
     handlerTimeout: validate.number(100, 2 ** 40, 'milliseconds'),
     useAliveCheck: validate.boolean,
@@ -253,7 +254,7 @@ function readManagerOptions(given) {
             credentials: options.credentials,
             // With a broker list, only open the UDP port if the user set `port` explicitly.
             listens: !options.brokers || given?.port !== undefined,
-            concurrency: options.concurrency,
+            concurrency: copyConcurrency(options.concurrency),
             discoveryOnly: options.discoveryOnly,
             handlerTimeout: options.handlerTimeout,
             maxMessageBytes: options.maxMessageBytes,

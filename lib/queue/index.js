@@ -529,14 +529,18 @@ class Queue {
     #openReader(/** @type {Transport} */ transport) {
         const { counters, settings: managerSettings } = this.#pool;
         const skipLateCalls = managerSettings.skipLateCalls && !this.#isReplyQueue;
-        const settings = readerSettings(this.#imq.options, { ...managerSettings, skipLateCalls });
+        const settings = readerSettings(this.#imq, { ...managerSettings, skipLateCalls });
         const receiver = new Reader(++lastId, transport, {
             hasConcurrencyLimit: settings.concurrency !== undefined,
             hasLeases: settings.leaseTtl !== undefined,
             hasStartedQueue: () => this.#pool.startedQueues.size > 0,
             imq: this.#imq,
             isAtLeastOnce: managerSettings.atLeastOnce,
-            isAwaited: awaitedResults(managerSettings, settings.leaseTtl !== undefined),
+            isAwaited: awaitedResults(
+                managerSettings,
+                this.#imq.name,
+                settings.leaseTtl !== undefined,
+            ),
             isDestroyed: () => this.#state === 'destroyed',
             key: this.#key,
             logger: this.#pool.logger,
@@ -585,7 +589,7 @@ class Queue {
             ++lastId,
             channel,
             this.#reportError,
-            this.#pool.settings,
+            awaitedResults(this.#pool.settings, this.#imq.name),
             this.#runningEvents,
         );
 

@@ -25,7 +25,7 @@ const MAX_TIMED_OUT = 10_000;
  * @property {boolean} hasFailed - whether a handler threw or rejected
  * @property {boolean} isAnswered - whether a handler has sent a reply or rescheduled the message
  * @property {boolean} isCall - whether its sender is waiting for a reply
- * @property {boolean} isExpired - whether it failed after the `ttl` that @imqueue/job gave it
+ * @property {boolean} isExpired - whether it failed after the `ttl` that `@imqueue/job` gave it
  * @property {boolean} isReleased - whether the handlers have finished or timed out
  * @property {boolean} isRescheduled - whether a handler has sent it to its queue again
  * @property {(() => unknown) | undefined} releaseTransport - releases the hold that keeps the

@@ -5,6 +5,7 @@
 const { types } = require('node:util');
 
 const validate = require('../util/validate.js');
+const { concurrencyOf } = require('./concurrency.js');
 const { MAX_TIMER_MS, isPromise, toMs } = require('../util/time.js');
 
 /** @import { QueueOptions } from '../native/types.js' */
@@ -49,13 +50,12 @@ const MAX_READ_BATCH_SIZE = 4096;
 /**
  * Builds the transport's settings for reading a queue.
  *
- * @param {QueueOptions} options
+ * @param {import('../native/types.js').CoreQueue} imq
  * @param {import('../options.js').Settings} managerSettings
  * @returns {Omit<import('../../binding.js').ReadOptions, 'sender'>}
  */
-function readerSettings(options, managerSettings) {
-    const { atLeastOnce, concurrency, handlerTimeout, retryDelays, skipLateCalls } =
-        managerSettings;
+function readerSettings({ name, options }, managerSettings) {
+    const { atLeastOnce, handlerTimeout, retryDelays, skipLateCalls } = managerSettings;
     const leaseTtl = toMs(options.safeDeliveryTtl, DEFAULT_LEASE_TTL_MS);
     const sweepInterval = toMs(options.watcherCheckDelay, 0) || DEFAULT_SWEEP_INTERVAL_MS;
     // In core, it's the watcher that lists clients, and `cleanup` can't work without that.
@@ -65,7 +65,7 @@ function readerSettings(options, managerSettings) {
         checksAliveKeys: options.watcherPresence === 'key',
         cleanupFilter:
             options.cleanup && listsClients ? String(options.cleanupFilter || '*') : undefined,
-        concurrency,
+        concurrency: concurrencyOf(managerSettings, name),
         handlerTimeout: handlerTimeout ?? Math.max(DEFAULT_HANDLER_TIMEOUT_MS, leaseTtl),
         leaseTtl: atLeastOnce || options.safeDelivery ? leaseTtl : undefined,
         listsClients,
@@ -94,10 +94,13 @@ function readBatchSize(/** @type {QueueOptions} */ options) {
  * value, and awaiting a query builder runs it again. So only built-in promises count, unless the
  * user has set an option that depends on the result.
  *
- * @type {(managerSettings: import('../options.js').Settings, hasLeases?: boolean) => IsAwaited}
+ * @type {(managerSettings: import('../options.js').Settings, queue: string,
+ *     hasLeases?: boolean) => IsAwaited}
  */
-function awaitedResults({ atLeastOnce, concurrency }, hasLeases = atLeastOnce) {
-    return hasLeases || concurrency !== undefined ? isPromise : isBuiltInPromise;
+function awaitedResults(managerSettings, queue, hasLeases = managerSettings.atLeastOnce) {
+    const hasLimit = concurrencyOf(managerSettings, queue) !== undefined;
+
+    return hasLeases || hasLimit ? isPromise : isBuiltInPromise;
 }
 
 /**

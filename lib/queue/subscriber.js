@@ -2,7 +2,6 @@
 
 const { inEmptyContext } = require('../util/user-code.js');
 const { parseJson } = require('./packet.js');
-const { awaitedResults } = require('./settings.js');
 
 /** @import { Receiver, ReportError } from '../native/types.js' */
 
@@ -23,13 +22,13 @@ class Subscriber {
      * @param {number} id - identifies this receiver to the transport
      * @param {string} channel - the channel name, without the prefix
      * @param {ReportError} reportError
-     * @param {import('../options.js').Settings} settings
+     * @param {import('./settings.js').IsAwaited} isAwaited
      * @param {Set<Promise<unknown>>} running - holds each handler's promise while it's pending
      */
-    constructor(id, channel, reportError, settings, running) {
+    constructor(id, channel, reportError, isAwaited, running) {
         this.id = id;
         this.channel = channel;
-        this.#isAwaited = awaitedResults(settings);
+        this.#isAwaited = isAwaited;
         this.#reportError = reportError;
         this.#running = running;
     }

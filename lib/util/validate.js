@@ -94,6 +94,11 @@ function arrayOf(expected, check, { mayBeEmpty = false, maxLength = Infinity } =
     };
 }
 
+/** Unlike `typeof`, this rejects `null`, arrays and maps. */
+function isObject(/** @type {unknown} */ value) {
+    return Object.prototype.toString.call(value) === '[object Object]';
+}
+
 /**
  * Creates a check for an object whose properties are all optional. Unknown ones are rejected.
  *
@@ -106,7 +111,7 @@ function objectOf(checks, internalChecks) {
     const names = Object.keys(checks);
 
     return (value, label) => {
-        if (Object.prototype.toString.call(value) !== '[object Object]') {
+        if (!isObject(value)) {
             throw new TypeError(mismatch(label, 'an object', value));
         }
         for (const [name, item] of Object.entries(value)) {
@@ -230,6 +235,7 @@ module.exports = {
     didYouMean,
     integer,
     ipv4,
+    isObject,
     methods,
     mismatch,
     number,

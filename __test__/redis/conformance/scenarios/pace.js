@@ -154,6 +154,33 @@ for (const [mode, { manager, options }] of Object.entries(MODES)) {
     };
 }
 
+exports["pace: a worker's limit doesn't stall a service that calls itself"] = {
+    control: false,
+    manager: { atLeastOnce: true, concurrency: { Work: 2 } },
+    async run(world, broker) {
+        const [client, service] = [await world.client(), world.createService()];
+        const answered = Promise.withResolvers();
+        let started = 0;
+
+        await world.push(broker, 10);
+        await createWorker(world, {}, async job => {
+            started += 1;
+            await answered.promise;
+            world.receive(job);
+        }).start();
+        const calls = times(150, () => client.remoteCall(world.message(), 'echo'));
+
+        await world.expectEqual('the calls wait', () => backlog(world, 'Calculator'), 150);
+        service.echo = message => world.call(client).then(() => message);
+        await service.start();
+        calls.forEach(call => call.then(world.receive));
+        await world.expectEqual('every call is answered', () => world.lost, 10);
+        world.checkEqual('the worker stays at its limit', started, 2);
+        answered.resolve();
+        await allFinish(world);
+    },
+};
+
 exports['pace: jobs that each wait for a second job on their own queue all finish'] = {
     brokers: 3,
     async run(world, ...brokers) {
