@@ -330,9 +330,9 @@ describe('setDefaultManager()', () => {
 describe('the recipe in imqueue-job.md', () => {
     const JOB = JSON.stringify(require.resolve('../support/fixtures/imqueue-job.js'));
     const PAGE = readSource('docs/imqueue-job.md');
-    const [SETUP, WORKER, PUBLISHER, BUNDLED_SETUP] = PAGE.match(/(?<=```js\n).*?(?=```)/gs).filter(
-        code => /setDefaultManager|setup\.js/.test(code),
-    );
+    const [SETUP, WORKER, PUBLISHER, SERVER, BUNDLED_SETUP] = PAGE.match(
+        /(?<=```js\n).*?(?=```)/gs,
+    ).filter(code => /setDefaultManager|setup\.js/.test(code));
     const MAIL = `import { JobQueueWorker } from ${JOB};
         export const worker = new JobQueueWorker({ name: 'Mail' });`;
     let own;
@@ -382,6 +382,30 @@ describe('the recipe in imqueue-job.md', () => {
             code: 0,
             stdout: expect.stringMatching(/^200$/m),
         });
+    });
+
+    test("the server's job reaches the worker, which retries it and keeps it", async () => {
+        write('app/setup.js', adapt(SETUP, 'retryDelays: [0],'));
+        write(
+            'app/server.js',
+            `const mail = 'hi';\n${SERVER} process.kill(process.pid, 'SIGUSR2');`,
+        );
+        write(
+            'app/main.js',
+            `import { setTimeout as sleep } from 'node:timers/promises';
+            const sendMail = mail => { throw new Error('cannot send ' + mail); };
+            ${adapt(WORKER).replace('9465', await freeTcpPort())}
+            while (!manager.stats().queues.Mail?.deadLetters) {
+                await sleep(20);
+            }
+            await worker.destroy();`,
+        );
+
+        expect(await run('server.js')).toMatchObject({ signal: 'SIGUSR2' });
+        const { code, stderr } = await run('main.js');
+
+        expect([code, stderr.match(/failed for .*cannot send hi/g).length]).toEqual([0, 2]);
+        expect(await call('LLEN', 'imq-job:Mail:dead-letters')).toBe(1);
     });
 
     test('every job is stored if the publisher is killed right after flush()', async () => {

@@ -2,11 +2,7 @@ import { clusterOptions } from 'imqueue-udp-cluster';
 import { serveProbes } from 'imqueue-udp-cluster/probes';
 import { Orders } from './orders.js';
 
-const [manager] = clusterOptions({
-    atLeastOnce: true,
-    concurrency: 50,
-    skipLateCalls: true,
-}).clusterManagers;
+const [manager] = clusterOptions({ atLeastOnce: true }).clusterManagers;
 const service = new Orders({
     clusterManagers: [manager],
     handleSignals: false,

@@ -26,7 +26,7 @@ import type { RustUDPClusterManager } from '../../index.js';
  * @example
  * ```ts
  * // setup.js
- * export const manager = new RustUDPClusterManager({ atLeastOnce: true, concurrency: 10 });
+ * export const manager = new RustUDPClusterManager({ atLeastOnce: true, concurrency: { Mail: 10 } });
  *
  * setDefaultManager(manager);
  * ```

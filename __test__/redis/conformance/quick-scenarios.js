@@ -67,6 +67,7 @@ exports.QUICK_SCENARIOS = [
     'dead letters: an undecodable packet is kept, in a list that a queue can read',
     'failing handlers: a job is retried however its handler fails',
     "failing handlers: a job that reschedules itself and rejects doesn't multiply",
+    'withRetries: a job is retried, rescheduled, dropped or dead-lettered',
     'job recipes: a failing job reaches the error tracker, and then the dead letter handler',
     'sendAndConfirm: each call gets its own outcome (atLeastOnce: true)',
     'sendAndConfirm: its confirmations wake the event loop, but ordinary ones wait',

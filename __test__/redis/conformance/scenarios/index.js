@@ -37,6 +37,7 @@ exports.SCENARIOS = {
     ...require('./jobs.js'),
     ...require('./full-outbox.js'),
     ...require('./job-recipes.js'),
+    ...require('./with-retries.js'),
     ...require('./send-and-confirm.js'),
     ...require('./bad-keys.js'),
     ...require('./one-queue.js'),
