@@ -16,6 +16,9 @@ const DRAIN_INDEX = 'imqueue-broker:staged';
 /** Appended to a queue's key to form the key of its dead-letter list. */
 const DEAD_SUFFIX = ':dead-letters';
 
+/** Appended to a queue's key to form the key of the hash with its dead letters' reasons. */
+const REASONS_SUFFIX = `${DEAD_SUFFIX}:reasons`;
+
 /**
  * Longer keys and queue names are ignored. No real queue comes close, and the patterns for keys take
  * quadratic time.
@@ -130,6 +133,7 @@ module.exports = {
     DRAIN_INDEX,
     DRAIN_LOCK,
     MAX_NAME_LENGTH,
+    REASONS_SUFFIX,
     hasPrefix,
     isReplyQueue,
     mayHoldStrayReplies,

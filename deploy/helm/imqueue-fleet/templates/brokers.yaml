@@ -96,7 +96,7 @@ spec:
               --user default on ">${REDISCLI_AUTH:?}" ">${SECOND_PASSWORD:-$REDISCLI_AUTH}" '~*' '&*' +@all
               {{- if include "fleet.hasDashboard" . }}
               --user dashboard on ">${DASHBOARD_PASSWORD:?}" '~*' +ping +info '+client|list' +scan +exists +smembers
-              +llen +lindex +zcard +zcount +zrange '(~imq:doctor:* +lpushx)'
+              +llen +lindex +hlen +hscan +zcard +zcount +zrange '(~imq:doctor:* +lpushx)'
               {{- end }}
               --maxmemory {{ .Values.redis.maxmemory }} --maxmemory-policy noeviction
               --save '' --notify-keyspace-events Ex --tcp-keepalive 15 --maxclients 40000
