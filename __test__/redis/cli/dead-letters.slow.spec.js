@@ -36,9 +36,9 @@ scenario(
 
         expect(queues).toEqual(exit(0, /LEASED +DEAD .*\n.*\nOrders( +0){5} +5 /));
         expect(doctor).toEqual(
-            exit(0, /! queues: .* dead letter.*\[deadLetters\]\n.*requeue QUEUE/),
+            exit(0, /! queues: .* dead letter.*\[deadLetters\]\n.*\n.* dead-letters Orders /),
         );
-        expect(queues.stdout + doctor.stdout).not.toMatch(/no consumer|:dead-letters/);
+        expect(queues.stdout + doctor.stdout).not.toMatch(/but no consumer|:dead-letters/);
         expect(table).toEqual(
             exit(0, `Orders +plain +Shop +pay +${packet('plain').length} +${a.address}\n`),
         );

@@ -439,7 +439,12 @@ describe('the report', () => {
                 { message: 'forbids PUBLISH' },
                 { code: 'memoryHigh' },
                 { code: 'stockCommand' },
-                { fix: expect.stringContaining('dead-letters --port 9') },
+                {
+                    commands: ['dead-letters', 'requeue', 'discard'].map(verb =>
+                        expect.stringMatching(`${verb} .* --port 9$`),
+                    ),
+                },
+                { code: 'noConsumer', fix: expect.stringContaining('Start the service') },
             ],
             first: report.findings[0],
             ok: false,

@@ -1,5 +1,6 @@
 'use strict';
 
+const { times } = require('../../../harness/helpers.js');
 const { START } = require('../../support/simulated-fleet/cli.js');
 const { packets } = require('../../support/fixtures/keys.json');
 const { client, push, repeat, simulate } = require('../../support/simulated-fleet/index.js');
@@ -36,6 +37,7 @@ it.each([
             lines: [
                 ...table,
                 '! \uFFFD has 1 dead letter',
+                '! \uFFFD has no consumer',
                 '? Incomplete: a:1 forbids INFO',
                 '',
                 ...notes.map(note => expect.stringMatching(note)),
@@ -44,7 +46,7 @@ it.each([
         expect(await fleet.json(command)).toMatchObject({
             [command]: [{}],
             exit: code,
-            problems: [{ subject: '\x9b' }],
+            problems: [{ subject: '\x9b' }, {}],
             unknown: ['a:1 forbids INFO'],
         });
     },
@@ -166,6 +168,23 @@ it('says when there are too many queues to count', async () => {
         ]),
     );
 });
+
+it.each(['imq', 'shop'])(
+    'counts the queues with dead letters first, with the prefix %s',
+    async prefix => {
+        const failing = ['A', 'B', 'C', 'D', 'E', 'F'].map(name => `${prefix}:${name}`);
+        const fleet = await simulate({
+            clients: times(1000, queue => client({ queue })),
+            data: [
+                repeat(1900, `"lpush", "${prefix}:" .. i, ""`),
+                ...failing.map(key => packet(`${key}:dead-letters`, 1)),
+            ],
+        });
+        const { queues } = await fleet.json('queues');
+
+        expect([queues.length, queues.filter(({ dead }) => dead).length]).toEqual([1000, 6]);
+    },
+);
 
 it('counts a queue on every broker, even if it was only found on a slow one', async () => {
     // The first broker's second poll is still running when the second broker responds.

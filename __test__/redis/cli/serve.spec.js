@@ -10,7 +10,7 @@ const { times } = require('../../../harness/helpers.js');
 const { waitFor } = require('../../../harness/wait.js');
 const { START } = require('../../support/simulated-fleet/cli.js');
 const { packets } = require('../../support/fixtures/keys.json');
-const { client, push, repeat, simulate } = require('../../support/simulated-fleet/index.js');
+const { bury, client, push, repeat, simulate } = require('../../support/simulated-fleet/index.js');
 
 async function serve(...brokers) {
     const fleet = await simulate(...brokers);
@@ -233,6 +233,66 @@ it('charts the queues that are longest now, whichever spiked before', async () =
 
     expect(series.map(({ peak }) => peak)).toEqual([...times(7, () => 90), 5]);
     expect(series.at(-1).name).toBe('Steady');
+});
+
+describe("dead letters' errors", () => {
+    const reasonsOf = ({ problems }) => problems.find(it => it.code === 'deadLetters').reasons;
+
+    it('are never read in a fleet without dead letters, or by other commands', async () => {
+        const healthy = await serve({ clients: [client()], data: [push(1)] });
+        const failing = await simulate({ data: bury('imq:Q', 'down') });
+
+        await failing.run('queues');
+        expect([healthy, failing].flatMap(({ brokers }) => brokers[0].calls('HSCAN'))).toEqual([]);
+    });
+
+    it('are read for five queues per second, largest first, and then rest', async () => {
+        const data = times(12, id => bury(`imq:Q${id}`, ...times(id + 1, () => 'down'))).flat();
+        const fleet = await serve({ data });
+
+        await fleet.after(8);
+        const reads = fleet.brokers[0].calls('HSCAN');
+
+        expect([...Map.groupBy(reads, ({ at }) => at).values()].map(it => it.length)).toEqual([
+            5, 5, 2,
+        ]);
+        expect(reads[0].args[0]).toBe('imq:Q11:dead-letters:reasons');
+    });
+
+    it('follow the dead letters, even if their number stays the same', async () => {
+        const fleet = await serve({ data: bury('imq:Q', 'old', 'old') });
+        const [a] = fleet.brokers;
+
+        for (const [error, seconds] of [
+            ['new', 2],
+            ['newer', 17],
+        ]) {
+            await a.call('FLUSHDB');
+            await Promise.all(bury('imq:Q', error).map(command => a.call(...command)));
+            expect(reasonsOf(await fleet.after(seconds)).errors).toEqual([{ count: 1, error }]);
+        }
+    });
+
+    it("aren't needed for a complete count", async () => {
+        const fleet = await serve({ data: bury('imq:Q', 'down'), replies: { HSCAN: 'NOPERM' } });
+        const snapshot = await fleet.after(0);
+
+        expect([reasonsOf(snapshot), snapshot.unknown]).toEqual([
+            { errors: [], sampled: 0, total: 1 },
+            [],
+        ]);
+    });
+});
+
+it("says that it's incomplete until it has counted the queues that it found at startup", async () => {
+    const fleet = await simulate({ data: [push(1)] }, {});
+
+    fleet.start('serve');
+    await fleet.clock.advance(0);
+    expect(await fleet.after(1)).toMatchObject({
+        queues: [{ waiting: null }],
+        unknown: [expect.any(String), expect.any(String)],
+    });
 });
 
 it('reuses a page for ten times as long as it took to render', async () => {

@@ -3,6 +3,7 @@
 // Brokers, heartbeats and DNS for a sandboxed CLI. Requiring this file starts one Redis for the
 // spec. For real processes and sockets, use `scenarios` in ../cli.js.
 
+const { hash } = require('node:crypto');
 const { once } = require('node:events');
 const http = require('node:http');
 const net = require('node:net');
@@ -44,6 +45,11 @@ class SimulatedFleet {
     /** The addon's heartbeat listener, if the command has started one. */
     get listener() {
         return this.addon.listeners.at(-1);
+    }
+
+    /** Where `serve` really listens. */
+    get url() {
+        return `http://127.0.0.1:${this.#httpPort}`;
     }
 
     /** Starts a command, with the listed brokers in REDIS_CLUSTER. See `SandboxedCli`. */
@@ -254,10 +260,21 @@ function client({
 const hang = () => new Promise(() => {});
 /** A command that adds `count` messages to a list. */
 const push = (count, key = 'imq:Q') => ['LPUSH', key, ...Array(count).fill('x')];
+/** Commands that add a dead letter for each error message. `undefined` makes one without a reason. */
+const bury = (key, ...messages) =>
+    messages.flatMap((message, id) => {
+        const reason = JSON.stringify({ cause: 'error', error: { message } });
+        const field = hash('sha1', String(id));
+
+        return [
+            ['LPUSH', `${key}:dead-letters`, id],
+            ...(message ? [['HSET', `${key}:dead-letters:reasons`, field, reason]] : []),
+        ];
+    });
 /** A command that runs another one `count` times. Its arguments are in Lua, and can use `i`. */
 const repeat = (count, args) => ['EVAL', `for i = 1, ${count} do redis.call(${args}) end`, 0];
 /** Puts a problem from the JSON output on one line. */
 const summarize = ({ code, level, message, subject }) =>
     `${level} ${code}: ${subject ? `${subject} ` : ''}${message}`;
 
-module.exports = { client, hang, push, repeat, simulate, summarize };
+module.exports = { bury, client, hang, push, repeat, simulate, summarize };

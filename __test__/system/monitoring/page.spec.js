@@ -185,7 +185,6 @@ skipIf(noProgram('chromium'), describe)('the page', () => {
             'Waiting by broker': '#1: 2 ',
         });
         expect(await page.locator('#queues tbody tr').first().getAttribute('class')).toBe('error');
-        expect(await page.locator('#partial').innerText()).toBe('(at least)');
     });
 
     it.each([
@@ -212,6 +211,20 @@ skipIf(noProgram('chromium'), describe)('the page', () => {
         await page.getByText('Orders').selectText();
         await update({ queues: [queue('Orders', 4321)] }, '4,321');
         expect(await page.evaluate('String(getSelection())')).toBe('Orders');
+    });
+
+    it("selects a focused command, and doesn't swap it for another queue's", async () => {
+        const failing = name => ({ ...problem('warning', name), commands: [`discard ${name}`] });
+
+        await open({ problems: [failing('A')] });
+        await page.getByText('discard A').focus();
+        await update(
+            { problems: [{ ...problem('error', 'a:1'), code: 'new' }, failing('A')] },
+            'a:1',
+        );
+        expect(await page.evaluate('String(getSelection())')).toBe('discard A');
+        await update({ problems: [failing('B'), failing('A')] }, 'discard B');
+        expect(await page.evaluate('String(getSelection())')).not.toBe('discard B');
     });
 
     describe.each(SIZES)('at %i by %i pixels', (...size) => {
@@ -259,6 +272,8 @@ skipIf(noProgram('chromium'), describe)('the page', () => {
         it('opens the other problems, and keeps them open', async () => {
             await open(LARGE, size);
             await page.getByText('And 99 more').press('Enter');
+            await page.locator('details').getByText('Q0').waitFor();
+            await page.locator('details').evaluate(list => list.scrollTo(0, 500));
             await update(
                 {
                     ...LARGE,
@@ -268,6 +283,39 @@ skipIf(noProgram('chromium'), describe)('the page', () => {
             );
             expect(await page.getByText('Q0 has no consumer').first().isVisible()).toBe(true);
             expect(await page.evaluate('document.activeElement.textContent')).toBe('And 99 more');
+            await update(undefined, 'has been unreachable');
+            expect(await page.locator('details').evaluate(list => list.scrollTop)).toBe(500);
+        });
+
+        it('shows the top after a sort, and row 101 after "Show all"', async () => {
+            const row = index => page.locator('#queues tbody tr').nth(index);
+            const scrolled = () => page.locator('#queues').evaluate(it => it.parentNode.scrollTop);
+
+            await open(LARGE, size);
+            await row(99).scrollIntoViewIfNeeded();
+            await page.locator('#queues').getByRole('button', { name: 'Delayed' }).click();
+            expect(await scrolled()).toBe(0);
+            await page.getByRole('button', { name: 'Show all' }).press('Enter');
+            await update({ ...LARGE, problems: LARGE.problems.slice(1) }, '99 errors');
+            await expectInView(row(100));
+            expect(await row(100).evaluate(it => it.matches(':focus'))).toBe(true);
+            await page.getByRole('searchbox').fill('q');
+            expect(await scrolled()).toBe(0);
+        });
+
+        it("filters only the queues, and keeps a broker's address on one line", async () => {
+            const address = 'redis-1.eu-west-1.example.com:6379';
+            const changes = [{ address, at: '2030-01-01', text: 'restarted '.repeat(30) }];
+            const problems = [problem('error', address, 'is lost '.repeat(30))];
+
+            await open({ ...LARGE, brokers: [broker({ address })], changes, problems }, size);
+            await page.getByRole('searchbox').fill('q99');
+            expect(await page.locator('#count').innerText()).toBe('(11 of 1,000)');
+            for (const table of ['#brokers', '#changes']) {
+                const box = await page.locator(table).getByText(address).boundingBox();
+
+                expect(box.height).toBeLessThan(25);
+            }
         });
 
         it('keeps the headers and the state in view, and the brokers close', async () => {

@@ -1,6 +1,8 @@
 'use strict';
 
 const { endpointOf } = require('../../util/server.js');
+const { plural } = require('../format.js');
+const { describeRestart } = require('./restarts.js');
 
 /**
  * If a broker's ID changes several times within this window (or two heartbeat intervals, if that's
@@ -54,13 +56,15 @@ class ObservedBroker {
     removed = 'neverAnnounced';
     /** @type {import('./poller.js').Reading} */
     reading = {};
-    /** The number of messages on the broker when we last counted. */
-    backlog = 0;
+    /** The messages on the broker when we last counted, and whether we got to every queue. */
+    #count = { backlog: 0, isWhole: true, leased: 0 };
+    /** @type {import('./restarts.js').Sighting | undefined} */
+    #sighting;
     /** The queues that had messages at the last count, unless a drain was moving them. */
     held = new Set();
     /** Whether the broker had already been removed when the last poll began. */
     wasRemovedAtPoll = false;
-    /** Whether a drain was running at the last count, in which case `backlog` may have moved. */
+    /** Whether a drain was running at the last count, in which case `messages` may have moved. */
     wasDraining = false;
     /** Whether we've seen a drain since the broker was last announced. */
     #hasSeenDrain = false;
@@ -108,7 +112,19 @@ class ObservedBroker {
 
     /** Whether a drain has emptied the broker, so that nobody expects it back. */
     get isDrained() {
-        return this.#hasSeenDrain && this.backlog === 0;
+        return this.#hasSeenDrain && this.#count.backlog === 0;
+    }
+
+    /** How many messages the broker had when we last counted. */
+    get messages() {
+        return this.isDrained ? 0 : this.#count.backlog + this.#count.leased;
+    }
+
+    /** Says how many messages the broker had, for when they're out of reach. */
+    get lastSeen() {
+        const count = `${this.#count.isWhole ? '' : 'at least '}${plural(this.messages, 'message')}`;
+
+        return `It had ${count} when last seen${this.wasDraining ? ' during a drain' : ''}`;
     }
 
     /** Whether the broker has several announcers, each using its own ID. */
@@ -131,6 +147,7 @@ class ObservedBroker {
         this.aliveAt = now;
     }
 
+    /** @returns {string | undefined} what became of its messages, if Redis has restarted */
     polled(/** @type {import('./poller.js').Reading} */ reading, /** @type {number} */ now) {
         const count = received(reading) ?? NaN;
         const [added, elapsed] = [count - this.#sample.count, now - this.#sample.at];
@@ -149,8 +166,6 @@ class ObservedBroker {
             restartedAt => now - restartedAt < Math.max(FLAPPING_MS, 2 * this.interval),
         );
         this.reading = reading;
-        this.backlog =
-            this.#sum(({ dead, delayed, waiting }) => waiting + delayed + dead) ?? this.backlog;
         this.wasDraining = reading.isDraining ?? this.wasDraining;
         this.#hasSeenDrain ||= Boolean(reading.isDraining);
         this.failures =
@@ -159,24 +174,41 @@ class ObservedBroker {
                 : this.failures
                       .filter(({ at }) => now - at < FAILURES_KEPT_MS)
                       .concat(command ? { at: now, command } : []);
-        if (reading.counts) {
-            this.held = new Set(this.wasDraining ? [] : queuesWithMessages(reading));
-        }
         if (this.state !== 'lost') {
             this.aliveAt = now;
         }
+        return reading.counts && this.#counted(now);
+    }
+
+    /** Remembers what the broker holds, in case this is the last that we see of it. */
+    #counted(/** @type {number} */ now) {
+        const { found, info } = this.reading;
+        const before = this.#sighting;
+
+        this.#count = {
+            backlog: Number(this.#sum(({ dead, delayed, waiting }) => waiting + delayed + dead)),
+            isWhole: this.#isCounted,
+            leased: [...(found?.leases?.values() ?? [])].reduce((sum, count) => sum + count, 0),
+        };
+        this.held = new Set(this.wasDraining ? [] : queuesWithMessages(this.reading));
+        this.#sighting = info && {
+            at: now,
+            info,
+            lastSeen: this.lastSeen,
+            messages: this.messages,
+        };
+        return this.#sighting && describeRestart(before, this.#sighting);
     }
 
     /** @returns {import('./types.js').BrokerView} */
     view() {
         const { address, name, reading, removed = '', state } = this;
-        const { counts, found, info, isWritable = null, pingMs = null } = reading;
+        const { info, isWritable = null, pingMs = null } = reading;
         const [usedBytes, maxBytes, connections] = [
             'used_memory',
             'maxmemory',
             'connected_clients',
         ].map(field => (info?.[field] ? Number(info[field]) : null));
-        const isCounted = found && !found.gap && found.queues.every(key => counts?.has(key));
         const waiting = this.#sum(queueCounts => queueCounts.waiting);
         let fault = this.isBanned ? { code: removed, message: BANNED[removed] } : reading.fault;
 
@@ -197,9 +229,16 @@ class ObservedBroker {
             connections,
             received: received(reading),
             rate: this.#rate,
-            waiting: isCounted ? waiting : null,
+            waiting: this.#isCounted ? waiting : null,
             atLeast: { waiting },
         };
+    }
+
+    /** Whether the last reading has counts for all of the broker's queues. */
+    get #isCounted() {
+        const { counts, found } = this.reading;
+
+        return Boolean(found && !found.gap && found.queues.every(key => counts?.has(key)));
     }
 
     /** Failed commands are no news then, and mustn't be reported once that's over. */

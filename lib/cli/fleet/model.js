@@ -4,7 +4,9 @@ const { list } = require('../format.js');
 const { distinct } = require('./broker.js');
 const { Durations } = require('./durations.js');
 const { isReplyQueue } = require('./keys.js');
+const { MissingBrokers } = require('./missing.js');
 const {
+    RETENTION_MS,
     STALLED_SECONDS,
     brokerSymptoms,
     error,
@@ -16,9 +18,6 @@ const { Reach } = require('./reach.js');
 const { MAX_QUEUES } = require('./scanner.js');
 
 /** @typedef {import('./broker.js').ObservedBroker} ObservedBroker */
-
-/** How long to keep showing a lost broker, or an empty queue whose consumers are gone. */
-const RETENTION_MS = 10 * 60_000;
 
 /** Services on this host take up to 2 seconds to start relaying unicast heartbeats to us. */
 const RELAY_MS = 2300;
@@ -61,10 +60,9 @@ class Fleet {
      * @type {Set<string>}
      */
     unresolved = new Set();
-    /** How many brokers there should be. See `#countMissing`. */
-    #expected = 0;
-    /** The brokers that weren't lost at the last update. @type {ObservedBroker[]} */
-    #live = [];
+    #missing = new MissingBrokers();
+    /** Whether we've ever caught up with the queues that we found. Any others since then are new. */
+    #hasCaughtUp = false;
     #listens;
     /** When each queue last had a consumer. @type {Map<string, number>} */
     #consumedAt = new Map();
@@ -120,8 +118,10 @@ class Fleet {
      * @returns {import('./types.js').Snapshot}
      */
     update(now) {
-        for (const { address, aliveAt, state } of this.brokers.values()) {
-            if (state === 'lost' && now - aliveAt > RETENTION_MS) {
+        for (const [address, broker] of this.brokers) {
+            const isOld = broker.state === 'lost' && now - broker.aliveAt > RETENTION_MS;
+
+            if (isOld && !this.#missing.isAwaited(broker)) {
                 this.brokers.delete(address);
             }
         }
@@ -139,8 +139,9 @@ class Fleet {
             ]),
         ];
         const named = keys.filter(key => !isReplyQueue(key));
-        const shown = named.slice(0, MAX_QUEUES).sort(compare);
+        const counted = named.slice(0, MAX_QUEUES).sort(compare);
         const isDiscovered = this.isDiscovered(now);
+        const shown = this.#withoutNew(counted, live, isDiscovered);
 
         // Measure a queue symptom's duration only up to the oldest reading. A large broker's
         // consumers are listed infrequently, so a pod that started between two listings would
@@ -151,11 +152,16 @@ class Fleet {
         const hasLasted = (id, ms) => durations.hasLasted(id, ms, asOf);
 
         this.#symptoms = durations;
-        this.queues = [...shown, ...keys.filter(isReplyQueue)];
+        this.queues = [...counted, ...keys.filter(isReplyQueue)];
         this.reach = new Reach(live, hasLasted);
         const fromBrokers = all.flatMap(broker => [...brokerSymptoms(broker, this.#prefix, now)]);
         const fromQueues = this.queues.flatMap(key => [
-            ...queueSymptoms(key, this.nameOf(key), live, hasLasted, this.reach),
+            ...queueSymptoms(key, this.nameOf(key), {
+                brokers: live,
+                hasLasted,
+                isPartial: !isDiscovered || held.has(key),
+                reach: this.reach,
+            }),
         ]);
         const fromServices = [...fromQueues, ...this.reach.symptoms];
         const queues = shown.map(key => ({
@@ -179,35 +185,50 @@ class Fleet {
         if (!isDiscovered || live.length === 0) {
             unknown.push(this.incompleteReason);
         }
-        if (named.length > shown.length) {
-            unknown.push(`only ${shown.length} of ${named.length} queues are counted`);
+        if (named.length > counted.length) {
+            unknown.push(`only ${counted.length} of ${named.length} queues are counted`);
         }
         const hasPending = problems.length < fromBrokers.length + fromServices.length;
 
         const brokers = all.map(broker => broker.view());
-        const missingBrokers = this.#countMissing(live);
 
-        return { brokers, missingBrokers, queues, problems, hasPending, unknown };
+        this.#missing.update(all);
+        return {
+            brokers,
+            missingBrokers: this.#missing.count,
+            queues,
+            problems,
+            hasPending,
+            unknown,
+        };
     }
 
     /**
-     * Counts the brokers that left without a drain. A broker can return at a different address, so
-     * we compare sizes: the fleet should only shrink through drains.
+     * Holds a new queue back until every broker has been asked about it, which takes another poll.
+     * At startup, the snapshot says that it's incomplete instead.
+     *
+     * @type {(keys: string[], live: ObservedBroker[], isDiscovered: boolean) => string[]}
      */
-    #countMissing(/** @type {ObservedBroker[]} */ live) {
-        const retired = this.#live.filter(({ isDrained, state }) => isDrained && state === 'lost');
-        const working = live.filter(({ reading, removed }) => reading.pingMs && !removed);
+    #withoutNew(keys, live, isDiscovered) {
+        const readings = live.map(({ reading }) => reading);
+        const asked = keys.filter(key =>
+            readings.every(reading => reading.asked?.has(key) ?? true),
+        );
 
-        this.#expected = Math.max(this.#expected - retired.length, working.length);
-        this.#live = live;
-        return Math.max(this.#expected - live.length, 0);
+        this.#hasCaughtUp ||=
+            isDiscovered &&
+            asked.length === keys.length &&
+            readings.some(({ counts }) => counts) &&
+            readings.every(({ fault, pingMs }) => fault ?? pingMs);
+        return this.#hasCaughtUp ? asked : keys;
     }
 
     /**
-     * Returns every queue's key. A queue that's kept empty doesn't exist in Redis, so we also look
-     * at its consumers' connection names.
+     * Returns every queue's key, starting with those that have dead letters. A queue that's kept
+     * empty doesn't exist in Redis, so we also look at its consumers' connection names.
      */
     #findQueues(/** @type {ObservedBroker[]} */ brokers, /** @type {number} */ now) {
+        const failing = brokers.flatMap(({ reading }) => reading.found?.failing ?? []);
         const found = brokers.flatMap(({ reading }) => reading.found?.queues ?? []);
         /**
          * For each queue, the number of brokers where it has exactly one reader and that one is
@@ -236,7 +257,7 @@ class Fleet {
                 this.#consumedAt.delete(key);
             }
         }
-        return [...new Set([...consumed, ...this.#consumedAt.keys(), ...found])];
+        return [...new Set([...failing, ...consumed, ...this.#consumedAt.keys(), ...found])];
     }
 
     /**
@@ -254,8 +275,10 @@ function confirm(
     /** @type {import('./problems.js').Symptom[]} */ symptoms,
     /** @type {import('./problems.js').HasLasted} */ hasLasted,
 ) {
-    return symptoms.flatMap(({ code, forMs = 0, level, message, subject }) =>
-        hasLasted(`${code} ${subject}`, forMs) ? [{ level, code, subject, message }] : [],
+    return symptoms.flatMap(({ code, forMs = 0, level, message, reasons, subject }) =>
+        hasLasted(`${code} ${subject}`, forMs)
+            ? [{ level, code, subject, message, ...(reasons && { reasons }) }]
+            : [],
     );
 }
 

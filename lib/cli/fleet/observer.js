@@ -15,8 +15,9 @@ const { CONFIRM_MS } = require('./problems.js');
 const { Semaphore } = require('./semaphore.js');
 
 /**
- * @typedef {import('../options.js').Settings & { isEager?: boolean }} ObserverOptions - one-shot
- *     commands set `isEager` to scan all keys up front
+ * @typedef {import('../options.js').Settings & { isEager?: boolean, readsErrors?: boolean }}
+ *     ObserverOptions - one-shot commands set `isEager` to scan all keys up front, and the
+ *     dashboard sets `readsErrors` to sample why messages became dead letters
  */
 
 const POLL_MS = 1000;
@@ -264,11 +265,12 @@ class Observer extends EventEmitter {
         }
     }
 
-    /** Records a departure. At the limit, lost brokers go first, as others may hold messages. */
+    /** Records a departure. At the limit, lost and empty brokers go first. */
     #depart(/** @type {ObservedBroker} */ broker) {
         if (this.#departed.add(broker).size > MAX_DEPARTED) {
             const all = [...this.#departed];
-            const oldest = all.find(({ reading }) => !reading.pingMs) ?? all[0];
+            const lost = all.filter(({ reading }) => !reading.pingMs);
+            const oldest = lost.find(({ messages }) => messages === 0) ?? lost[0] ?? all[0];
 
             this.#departed.delete(oldest);
             if (this.fleet.brokers.get(oldest.address) === oldest) {
@@ -302,7 +304,10 @@ class Observer extends EventEmitter {
         }
         broker.announced(server, now());
         this.#departed.delete(broker);
-        this.#report(broker, isRestart && !broker.isContested);
+        this.#report(
+            broker,
+            isRestart && !broker.isContested ? 'announced with a new ID' : undefined,
+        );
         // During a heartbeat flood, only connect to brokers that last until the next tick.
         if (this.#polls.size < MAX_DEPARTED) {
             this.#poll(broker);
@@ -355,18 +360,27 @@ class Observer extends EventEmitter {
         poll.running ??= poll.poller.poll(this.fleet.queues, mayConnect).then(reading => {
             poll.running = undefined;
             broker.wasRemovedAtPoll = isRemoved;
-            broker.polled(reading, now());
+            const restart = broker.polled(reading, now());
+
             this.#report(broker);
+            if (restart) {
+                this.#report(broker, restart);
+            }
         });
         return poll.running;
     }
 
-    #report(/** @type {ObservedBroker} */ broker, isRestart = false) {
+    /**
+     * Emits an event, or else the broker's status if that has changed.
+     *
+     * @param {ObservedBroker} broker
+     * @param {string} [event]
+     */
+    #report(broker, event) {
         const { address, fault, name, state } = broker.view();
         const status = brokerStatus({ state, fault });
 
-        if (isRestart || status !== this.#reported.get(broker)) {
-            const text = isRestart ? 'announced with a new ID' : status;
+        if (event || status !== this.#reported.get(broker)) {
             this.#reported.set(broker, status);
             this.emit('change', {
                 at: new Date().toISOString(),
@@ -374,7 +388,7 @@ class Observer extends EventEmitter {
                 name,
                 state,
                 fault,
-                text,
+                text: event ?? status,
             });
         }
     }

@@ -4,6 +4,7 @@
 
 const { list, plural } = require('../format.js');
 const { NEEDS_HASH_TAG } = require('./connection.js');
+const { combineSamples } = require('./error-watch.js');
 const { isReplyQueue } = require('./keys.js');
 
 /** @typedef {import('./broker.js').ObservedBroker} ObservedBroker */
@@ -41,6 +42,12 @@ const STALLED_SECONDS = 5;
  */
 const ORPHANED_MS = 7000;
 
+/**
+ * How long to keep showing a lost broker, or an empty queue whose consumers are gone. A broker that
+ * had messages stays until it's replaced, but only as a warning.
+ */
+const RETENTION_MS = 10 * 60_000;
+
 const NEARLY_FULL = 0.8;
 const MIN_FREE_CONNECTIONS = 10;
 const LONG_BACKLOG = 100;
@@ -69,7 +76,7 @@ const HASH_TAG = /^[^{]*\{[^}]+\}/;
  * @returns {Generator<Symptom>}
  */
 function* brokerSymptoms(broker, prefix, now) {
-    const { backlog, failures, reading, removed } = broker;
+    const { aliveAt, failures, messages, reading, removed, wasDraining } = broker;
     const { address, fault, maxBytes, pingMs, state, usedBytes } = broker.view();
     const memory = maxBytes ? Number(usedBytes) / maxBytes : 0;
     const free = Number(reading.info?.maxclients) - Number(reading.info?.connected_clients);
@@ -94,13 +101,10 @@ function* brokerSymptoms(broker, prefix, now) {
     }
     if (state === 'lost' && removed !== 'neverAnnounced') {
         const message = `is no longer ${removed === 'unlisted' ? 'listed' : 'announced'} and ${fault?.message}`;
-        yield backlog > 0 && !broker.wasDraining
-            ? error(
-                  'lost',
-                  `${message}. It had ${plural(backlog, 'message')} when last seen`,
-                  address,
-              )
-            : warning('lost', message, address);
+        const report =
+            messages > 0 && !wasDraining && now - aliveAt <= RETENTION_MS ? error : warning;
+
+        yield report('lost', messages > 0 ? `${message}. ${broker.lastSeen}` : message, address);
     } else if (fault) {
         yield error(fault.code, fault.message, address);
     } else if (removed && removed !== 'unlisted' && !reading.isDraining) {
@@ -110,11 +114,12 @@ function* brokerSymptoms(broker, prefix, now) {
             // An older poll may have been answered just before the broker died.
             forMs: broker.wasRemovedAtPoll ? 0 : Infinity,
         };
-    } else if (failures.length > 0) {
+    }
+    if (failures.length > 0) {
         const message = `keeps returning errors for ${failures[0].command.toUpperCase()}`;
         yield { ...error('failedCommands', message, address), forMs: failures[1] ? 0 : Infinity };
     }
-    if (!fault && memory > NEARLY_FULL) {
+    if (fault?.code !== 'memoryFull' && memory > NEARLY_FULL) {
         yield warning('memoryHigh', `is using ${Math.round(100 * memory)}% of maxmemory`, address);
     }
     if (free < MIN_FREE_CONNECTIONS) {
@@ -138,12 +143,14 @@ function* brokerSymptoms(broker, prefix, now) {
 /**
  * @param {string} key - the queue's key
  * @param {string} name
- * @param {ObservedBroker[]} brokers - all brokers except lost ones
- * @param {HasLasted} hasLasted
- * @param {import('./reach.js').Reach} reach
+ * @param {object} fleet
+ * @param {ObservedBroker[]} fleet.brokers - all brokers except lost ones
+ * @param {HasLasted} fleet.hasLasted
+ * @param {boolean} fleet.isPartial - whether the queue may have messages on other brokers too
+ * @param {import('./reach.js').Reach} fleet.reach
  * @returns {Generator<Symptom>}
  */
-function* queueSymptoms(key, name, brokers, hasLasted, reach) {
+function* queueSymptoms(key, name, { brokers, hasLasted, isPartial, reach }) {
     const parts = brokers.map(({ address, interval, reading, removed }) => ({
         address,
         interval,
@@ -153,7 +160,15 @@ function* queueSymptoms(key, name, brokers, hasLasted, reach) {
             without(reading.consumers.get(key) ?? [], reach.cutOffFrom(address)),
         // Ignore a draining broker's messages, since they're about to be moved.
         counts: reading.isDraining ? undefined : reading.counts?.get(key),
+        sample: reading.isDraining ? undefined : reading.errors?.get(key),
     }));
+    const isUncounted = (/** @type {ObservedBroker} */ { reading: { counts, isDraining } }) => {
+        const own = counts?.get(key);
+
+        // A reply queue is skipped wherever its client keeps it empty.
+        return own ? isDraining && Object.values(own).some(Boolean) : !counts || !isReplyQueue(key);
+    };
+    const atLeast = isPartial || brokers.some(isUncounted) ? 'at least ' : '';
     const sum = (/** @type {'waiting' | 'due' | 'overdue' | 'dead'} */ field, where = parts) =>
         where.reduce((total, { counts }) => total + (counts?.[field] ?? 0), 0);
     const owners = (where = parts, minIdle = 0) => {
@@ -210,25 +225,36 @@ function* queueSymptoms(key, name, brokers, hasLasted, reach) {
                   name,
               )
             : {
-                  ...error('noConsumer', `has ${messages} but no consumer`, name),
+                  ...error('noConsumer', `has ${atLeast}${messages} but no consumer`, name),
                   forMs: CONFIRM_MS,
               };
-    } else if (missed.length > 0) {
+    } else if (all.length === 0 && up.length > 0 && !(isReplyQueue(key) && sum('dead') > 0)) {
+        // A client that has exited can leave dead letters, and isn't expected back.
+        yield { ...warning('noConsumer', 'has no consumer', name), forMs: CONFIRM_MS };
+    }
+    const partlyRead = missed.filter(part => !unread.includes(part));
+
+    if (partlyRead.length > 0) {
         yield warning(
             'missedBroker',
-            `has consumers that are not reading from ${addresses(missed)}: ${absentFrom(missed)}`,
+            `has consumers that are not reading from ${addresses(partlyRead)}: ${absentFrom(partlyRead)}`,
             name,
         );
-    } else if (all.length === 0 && up.length > 0 && sum('dead') === 0) {
-        yield { ...warning('noConsumer', 'has no consumer', name), forMs: CONFIRM_MS };
-    } else if (sum('waiting') > LONG_BACKLOG) {
-        const message = `has a backlog of ${sum('waiting')} messages`;
+    }
+    if (sum('waiting') - sum('waiting', unread) > LONG_BACKLOG) {
+        const message = `has a backlog of ${atLeast}${sum('waiting')} messages`;
         yield { ...warning('backlog', message, name), forMs: CONFIRM_MS };
     }
-    yield* orphanedLeases(key, name, brokers);
+    yield* orphanedLeases(key, name, brokers, atLeast);
     if (sum('dead') > 0) {
         const size = sum('dead');
-        yield { ...warning('deadLetters', `has ${plural(size, 'dead letter')}`, name), size };
+        const samples = parts.flatMap(({ sample }) => sample ?? []);
+
+        yield {
+            ...warning('deadLetters', `has ${atLeast}${plural(size, 'dead letter')}`, name),
+            reasons: samples.length > 0 ? combineSamples(samples, size) : undefined,
+            size,
+        };
     }
     const atLimit = up
         .flatMap(part => part.consumers ?? [])
@@ -249,7 +275,7 @@ function* queueSymptoms(key, name, brokers, hasLasted, reach) {
         };
     }
     if (sum('due') > 0) {
-        const message = `has ${plural(sum('overdue'), 'overdue message')}`;
+        const message = `has ${atLeast}${plural(sum('overdue'), 'overdue message')}`;
         yield {
             ...error('overdue', message, name),
             forMs: sum('overdue') > 0 ? 0 : Infinity,
@@ -266,16 +292,17 @@ function without(consumers, owners) {
 /**
  * Stays pending until every holder has sent a heartbeat, or one has been silent for too long.
  *
- * @type {(key: string, name: string, brokers: ObservedBroker[]) => Generator<Symptom>}
+ * @type {(key: string, name: string, brokers: ObservedBroker[], atLeast: string) =>
+ *     Generator<Symptom>}
  */
-function* orphanedLeases(key, name, brokers) {
+function* orphanedLeases(key, name, brokers, atLeast) {
     const silent = brokers.flatMap(({ reading }) =>
         reading.isDraining ? [] : (reading.silentHolders?.get(key) ?? []),
     );
     const dead = silent.filter(({ silentMs }) => silentMs >= ORPHANED_MS);
     const count = dead.reduce((total, holder) => total + holder.count, 0);
     const owners = [...new Set(dead.flatMap(({ owner }) => owner ?? []))];
-    const message = `has ${plural(count, 'lease')} with no live consumer`;
+    const message = `has ${atLeast}${plural(count, 'lease')} with no live consumer`;
 
     if (silent.length > 0) {
         yield {
@@ -327,6 +354,7 @@ function largestFirst(symptoms, queues) {
 
 module.exports = {
     CONFIRM_MS,
+    RETENTION_MS,
     STALLED_SECONDS,
     brokerSymptoms,
     error,

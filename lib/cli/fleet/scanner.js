@@ -4,6 +4,7 @@ const { now } = require('../../util/time.js');
 const { fallback } = require('./connection.js');
 const { LeaseHolders } = require('./leases.js');
 const {
+    DEAD_SUFFIX,
     hasPrefix,
     isReplyQueue,
     mayHoldStrayReplies,
@@ -38,6 +39,8 @@ class Scan {
     gap;
     /** The number of leases in each queue. @type {Map<string, number>} */
     queues = new Map();
+    /** The queues that have dead letters, which others mustn't crowd out. @type {Set<string>} */
+    failing = new Set();
     holders = new LeaseHolders();
     /** @type {Set<string>} */
     staged = new Set();
@@ -90,7 +93,8 @@ class Scanner {
         const isFresh = last && !last.gap && now() - last.startedAt < LEASES_VALID_MS;
 
         return {
-            queues: scans.flatMap(({ queues }) => [...queues.keys()]),
+            failing: scans.flatMap(({ failing }) => [...failing]),
+            queues: scans.flatMap(({ failing, queues }) => [...failing, ...queues.keys()]),
             staged: new Set(scans.flatMap(({ staged }) => [...staged])),
             leases: isFresh ? last.queues : undefined,
             holders: (last ?? this.#current).holders,
@@ -137,6 +141,9 @@ class Scanner {
             mayHoldStrayReplies(key) &&
             (await this.#inspect(key, type)) === 'reply';
 
+        if (isOurs && role === 'dead' && scan.hasRoom(scan.failing, queue)) {
+            scan.failing.add(queue);
+        }
         if (isOurs && !isStray && scan.hasRoom(scan.queues, queue)) {
             scan.queues.set(queue, (scan.queues.get(queue) ?? 0) + Number(role === 'lease'));
             if (
@@ -153,7 +160,10 @@ class Scanner {
      */
     async #inspect(/** @type {string} */ key, /** @type {string} */ type) {
         const { inspected } = this.#current;
-        if (!this.#current.hasRoom(inspected, key)) {
+        // Dead letters get room of their own.
+        const limit = key.endsWith(DEAD_SUFFIX) ? 2 * MAX_QUEUES : MAX_QUEUES;
+
+        if (!this.#current.hasRoom(inspected, key, limit)) {
             return 'unknown';
         }
         let verdict = inspected.get(key) ?? this.last?.inspected.get(key);

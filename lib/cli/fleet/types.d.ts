@@ -115,6 +115,26 @@ export interface Problem extends Fault {
     level: 'error' | 'warning';
     /** The broker, queue or process that `message` is about. */
     subject?: string;
+    /** For `deadLetters` on the dashboard, once a sample has been read. */
+    reasons?: Reasons;
+}
+
+/** Why a queue's messages became dead letters. */
+export interface Reasons {
+    /** The most common errors in the sample, starting with the most common. */
+    errors: { error: string; count: number }[];
+    /** How many dead letters are in the sample. Those without a reason never are. */
+    sampled: number;
+    /** How many dead letters were counted. */
+    total: number;
+}
+
+/** A problem as `doctor` and the dashboard report it. */
+export interface Finding extends Problem {
+    /** What to do. */
+    fix: string;
+    /** The shell commands that `fix` refers to, if any. */
+    commands?: string[];
 }
 
 /** A restart, or a change in a broker's state or fault. `at` is an ISO 8601 timestamp. */
@@ -126,11 +146,17 @@ export interface Change extends Pick<BrokerView, 'address' | 'name' | 'state' | 
 /** Named series, sampled at `times` (Unix time in seconds). */
 export interface Chart {
     times: number[];
-    series: { name: string; values: (number | null)[] }[];
+    series: {
+        name: string;
+        values: (number | null)[];
+        /** The indexes of the values that are only lower bounds, if there are any. */
+        partial?: number[];
+    }[];
 }
 
 /** `/fleet.json` */
 export interface Dashboard extends Snapshot {
+    problems: Finding[];
     changes: Change[];
     charts: Record<'rate' | 'waiting', Chart>;
 }

@@ -85,8 +85,10 @@ it.each(['refused', 'timeout'])('for %s, only suspects the address if it was ann
 });
 
 it('repeats a custom port in the commands that it suggests', () => {
-    expect(advise('deadLetters', { port: 1234 })).toContain('dead-letters --port 1234"');
-    expect(advise('deadLetters', { port: 63_000 })).not.toContain('--port');
+    expect(advise('notAnnounced', { name: 'blue', port: 1234 }, 'a:1')).toContain(
+        'announce a:1 --port 1234 --name blue"',
+    );
+    expect(advise('otherName', { name: 'blue', port: 63_000 })).toContain('cluster brokers"');
 });
 
 it.each(['', 'api'])(

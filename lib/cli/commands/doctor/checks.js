@@ -60,8 +60,9 @@ const DRAIN_COMMANDS =
  */
 function checks(facts) {
     const { brokers, queues } = facts.snapshot;
-    const waiting = queues.reduce((sum, queue) => sum + Number(queue.waiting), 0);
-    const read = `${plural(queues.length, 'queue')} with consumers, ${plural(waiting, 'message')} waiting`;
+    const waiting = queues.reduce((sum, queue) => sum + Number(queue.atLeast.waiting), 0);
+    const atLeast = queues.some(queue => queue.waiting === null) ? 'at least ' : '';
+    const read = `${plural(queues.length, 'queue')} with consumers, ${atLeast}${plural(waiting, 'message')} waiting`;
     const delivered = 'sent and received on each broker';
     const trip = (/** @type {import('./round-trip.js').Test} */ test) =>
         onEachBroker(facts, broker => roundTrip(test, broker, facts));

@@ -6,7 +6,7 @@ const { Observer } = require('../../fleet/observer.js');
 const { errorsFirst } = require('../../fleet/problems.js');
 const { list, printable, printableJson, sentence, statusLine } = require('../../format.js');
 const { reachTable } = require('../../tables.js');
-const { advise } = require('./advice.js');
+const { withAdvice } = require('./advice.js');
 const { runChecks } = require('./checks.js');
 const { findCoreVersion } = require('./core.js');
 
@@ -18,9 +18,9 @@ exports.run = async (/** @type {Settings} */ settings) => {
     const facts = await collectFacts(settings);
     const reach = settings.queues ? facts.observer.fleet.reach.view() : [];
     const results = await runChecks(facts);
-    const findings = errorsFirst(results.flatMap(result => result.findings)).map(problem => {
-        return { ...problem, fix: advise(problem.code, settings) };
-    });
+    const findings = errorsFirst(results.flatMap(result => result.findings)).map(problem =>
+        withAdvice(problem, settings),
+    );
     const skipped = results.flatMap(({ check, ...result }) =>
         result.skipped.map(reason => ({ check, reason })),
     );
@@ -97,14 +97,14 @@ function print({ check, findings, passed }, settings) {
         const [first, ...others] = errorsFirst(
             findings.filter(finding => kindOf(finding) === kind),
         );
-        const { code } = first;
+        const { code, commands = [], fix } = withAdvice(first, settings);
         const also =
             others.length > 0
                 ? `. Also: ${list(others.map(finding => String(finding.subject)))}`
                 : '';
 
         console.log(statusLine(first.level, `${check}: ${sentence(first)}${also} [${code}]`));
-        console.log(`    ${advise(code, settings)}`);
+        [fix, ...commands].forEach(line => console.log(`    ${printable(line)}`));
     }
 }
 

@@ -5,10 +5,13 @@ const MAX_SERIES = 8;
 
 /** Keeps a chart's recent samples, so that a newly opened page doesn't start out blank. */
 class History {
-    /** @type {{ positions: Map<string, number>, time: number, values: (number | null)[] }[]} */
+    /**
+     * @type {{ partial: Uint8Array, positions: Map<string, number>, time: number,
+     *     values: (number | null)[] }[]}
+     */
     #samples = [];
 
-    record(/** @type {[name: string, value: number | null][]} */ pairs) {
+    record(/** @type {[name: string, value: number | null, isPartial?: boolean][]} */ pairs) {
         // Unlike `Date.now()`, this clock is monotonic.
         const time = Math.round(performance.timeOrigin + performance.now()) / 1000;
         const last = this.#samples.at(-1)?.positions;
@@ -17,8 +20,13 @@ class History {
             last?.size === pairs.length && pairs.every(([name], index) => last.get(name) === index);
         const positions = isSame ? last : new Map(pairs.map(([name], index) => [name, index]));
         const values = pairs.map(([, value]) => value);
+        const partial = Uint8Array.from(pairs, ([, value, isPartial]) =>
+            value !== null && isPartial ? 1 : 0,
+        );
 
-        this.#samples = [...this.#samples, { positions, time, values }].slice(-MAX_SAMPLES);
+        this.#samples = [...this.#samples, { partial, positions, time, values }].slice(
+            -MAX_SAMPLES,
+        );
     }
 
     /**
@@ -40,8 +48,19 @@ class History {
 
         return {
             times: this.#samples.map(({ time }) => time),
-            series: all.filter(series => top.includes(series)),
+            series: all
+                .filter(series => top.includes(series))
+                .map(series => ({ ...series, partial: this.#findPartial(series.name) })),
         };
+    }
+
+    /** Returns the indexes of a series' lower bounds, if it has any. */
+    #findPartial(/** @type {string} */ name) {
+        const indexes = this.#samples.flatMap(({ partial, positions }, index) =>
+            partial[positions.get(name) ?? -1] ? [index] : [],
+        );
+
+        return indexes.length > 0 ? indexes : undefined;
     }
 }
 

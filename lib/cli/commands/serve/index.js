@@ -14,6 +14,7 @@ const { MAX_NAME_LENGTH } = require('../../fleet/keys.js');
 const { printableJson } = require('../../format.js');
 const { interrupted } = require('../../interrupted.js');
 const { UsageError } = require('../../options.js');
+const { withAdvice } = require('../doctor/advice.js');
 const { History } = require('./history.js');
 const { collectMetrics } = require('./metrics.js');
 const { WorkCounter } = require('./work.js');
@@ -81,7 +82,8 @@ function reloadTlsFiles(/** @type {Settings['access']['tls']} */ tls) {
 /** @throws {UsageError} if the server can't listen on the address */
 async function startDashboard(/** @type {Settings} */ settings) {
     const address = endpointOf(settings.http);
-    const routes = createRoutes(new Observer(settings).on('log', console.error));
+    const observer = new Observer({ ...settings, readsErrors: true }).on('log', console.error);
+    const routes = createRoutes(observer, settings);
     // Without a host, Node.js listens on `::`, or on 0.0.0.0 if the system has no IPv6.
     const bind = settings.http.host === '::' ? { port: settings.http.port } : settings.http;
     const server = createBoundedServer(answer, () => json({ error: 'Too many requests' }, 503));
@@ -121,7 +123,7 @@ async function route(routes, { method, url = '' }) {
 }
 
 /** @returns {Routes} */
-function createRoutes(/** @type {Observer} */ observer) {
+function createRoutes(/** @type {Observer} */ observer, /** @type {Settings} */ settings) {
     // Right after startup, `/queues.json` waits for the brokers to be discovered.
     const started = observer.discover({ expect: 1, wait: 5 }).then(() => once(observer, 'tick'));
     const charts = { rate: new History(), waiting: new History() };
@@ -135,7 +137,11 @@ function createRoutes(/** @type {Observer} */ observer) {
     observer.on('tick', () => {
         charts.rate.record(observer.snapshot.brokers.map(broker => [broker.address, broker.rate]));
         charts.waiting.record(
-            observer.snapshot.queues.map(queue => [queue.name, queue.atLeast.waiting]),
+            observer.snapshot.queues.map(queue => [
+                queue.name,
+                queue.atLeast.waiting,
+                queue.waiting === null,
+            ]),
         );
     });
     return {
@@ -146,7 +152,12 @@ function createRoutes(/** @type {Observer} */ observer) {
         ),
         '/uplot.css': file('uplot/dist/uPlot.min.css', 'css'),
         '/uplot.js': file('uplot/dist/uPlot.iife.min.js', 'javascript'),
-        '/fleet.json': cached(observer, () => json({ ...observer.snapshot, changes, charts })),
+        '/fleet.json': cached(observer, () => {
+            const { snapshot } = observer;
+            const problems = snapshot.problems.map(problem => withAdvice(problem, settings));
+
+            return json({ ...snapshot, problems, changes, charts });
+        }),
         '/metrics': cached(observer, async () => {
             const registry = collectMetrics(observer.snapshot);
             return reply(registry.contentType, await registry.metrics());

@@ -18,19 +18,33 @@ const COLORS = [
     '#888',
 ];
 
+/** Each chart's latest data. @type {Map<string, Dashboard['charts']['rate']['series']>} */
+const latest = new Map();
+
 /** @type {Map<string, { colors: Map<string, string | undefined>, names: string, plot: import('uplot') }>} */
 const plots = new Map();
 
 /**
  * Makes a legend show the value under the cursor, or else the latest one.
  *
- * @type {(format: (value: number) => string) => import('uplot').Series.Value}
+ * @type {(format: (value: number, series: number, index: number) => string) => import('uplot').Series.Value}
  */
 function legendValue(format) {
     return ({ data }, _value, series, index) => {
-        const value = data?.[series]?.at(index ?? -1) ?? null;
-        return value === null ? '?' : format(value);
+        const at = index ?? (data?.[series]?.length ?? 0) - 1;
+        const value = data?.[series]?.[at] ?? null;
+        return value === null ? '?' : format(value, series, at);
     };
+}
+
+/** Whether a line is a lower bound now, or became one. It's normal for a line to start as one. */
+function isUnderstated(
+    /** @type {Dashboard['charts']['rate']['series'][0]} */ { partial = [], values },
+) {
+    const last = partial.at(-1) ?? -1;
+    const earlier = values.slice(0, last + 1).filter(value => value !== null);
+
+    return last === values.length - 1 || earlier.length > partial.length;
 }
 
 /** @type {(id: string, chart: Dashboard['charts']['rate']) => void} */
@@ -40,7 +54,14 @@ export function drawChart(id, { times, series }) {
     const names = series.map(({ name }) => name).join('\n');
     let chart = plots.get(id);
 
+    latest.set(id, series);
+    find(`#${id}-partial`).textContent = series.some(isUnderstated) ? '(at least)' : '';
     if (chart?.names !== names) {
+        const hidden = chart?.plot.series.filter(({ show }) => !show).map(({ label }) => label);
+        const count = legendValue((value, line, index) => {
+            const isPartial = latest.get(id)?.[line - 1]?.partial?.includes(index);
+            return `${isPartial ? 'at least ' : ''}${number(value)}`;
+        });
         const axis = { stroke: '#7d8696', grid: { stroke: '#8882' }, ticks: { show: false } };
         // A series keeps its color while others come and go.
         const kept = series.map(({ name }) => chart?.colors.get(name));
@@ -51,8 +72,9 @@ export function drawChart(id, { times, series }) {
         const lines = series.map(({ name }) => ({
             label: printable(name),
             points: { show: false },
+            show: !hidden?.includes(printable(name)),
             stroke: colors.get(name),
-            value: legendValue(number),
+            value: count,
             width: 2,
         }));
         /** @type {import('uplot').Options} */

@@ -27,14 +27,27 @@ export function element(
     return made;
 }
 
-/** Changes only what differs, so that selected text stays selected, and focus stays put. */
-export function patch(/** @type {Node} */ parent, /** @type {Node[]} */ children) {
-    [...parent.childNodes].slice(children.length).forEach(node => node.remove());
-    children.forEach((child, index) => {
-        const old = parent.childNodes[index];
+const idOf = (/** @type {Node | null} */ node) => (node instanceof Element ? node.id : '');
 
+/**
+ * Changes only what differs, so that selected text stays selected, and focus stays put.
+ * Children are matched by their IDs, or else by position.
+ */
+export function patch(/** @type {Node} */ parent, /** @type {Node[]} */ children) {
+    const ids = new Set(children.map(idOf));
+
+    [...parent.childNodes].filter(node => !ids.has(idOf(node))).forEach(node => node.remove());
+    children.forEach((child, index) => {
+        const next = parent.childNodes[index] ?? null;
+        const namesake = idOf(child) ? document.getElementById(idOf(child)) : undefined;
+        const old =
+            namesake?.parentNode === parent ? namesake : idOf(child) || idOf(next) ? null : next;
+
+        if (old && old !== next) {
+            parent.insertBefore(old, next);
+        }
         if (!old) {
-            parent.appendChild(child);
+            parent.insertBefore(child, next);
         } else if (old.isEqualNode(child)) {
             return;
         } else if (
@@ -59,4 +72,5 @@ export function patch(/** @type {Node} */ parent, /** @type {Node[]} */ children
             old.replaceWith(child);
         }
     });
+    [...parent.childNodes].slice(children.length).forEach(node => node.remove());
 }

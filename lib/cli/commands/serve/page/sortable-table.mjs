@@ -1,4 +1,4 @@
-// A table that users can sort by any column, and filter by name.
+// A table that users can sort by any column.
 
 import { element, find, number, patch } from './dom.mjs';
 
@@ -14,15 +14,14 @@ const FIRST_ROWS = 100;
 
 /** Sorts numerically, so that 10.0.0.9 comes before 10.0.0.10. */
 const { compare } = new Intl.Collator(undefined, { numeric: true });
-const filter = /** @type {HTMLInputElement} */ (find('#filter'));
-const fold = (/** @type {string} */ text) => text.normalize().toLowerCase();
 
-/** @template {{ label: string, level?: string }} Row - the filter applies to `label` */
+/** @template {{ level?: string }} Row */
 export class Table {
     #columns;
     #table;
     /** @type {Row[]} */
     #rows = [];
+    #emptyText = 'None so far.';
     #limit = FIRST_ROWS;
     /** The chosen column. Without one, the rows keep the order that they came in. */
     #title = '';
@@ -34,27 +33,32 @@ export class Table {
     ) {
         this.#columns = columns;
         this.#table = find(selector);
-        filter.addEventListener('input', () => this.draw());
         this.#table.addEventListener('click', ({ target }) => {
             if (target instanceof HTMLButtonElement) {
-                this.#choose(target.value);
-                this.draw();
+                if (target.value) {
+                    this.#sortBy(target.value);
+                } else {
+                    this.#showAll();
+                }
             }
         });
     }
 
-    draw(rows = this.#rows) {
+    scrollToTop() {
+        this.#table.parentElement?.scrollTo({ top: 0 });
+    }
+
+    draw(rows = this.#rows, emptyText = this.#emptyText) {
         const columns = Object.entries(this.#columns);
-        const wanted = fold(filter.value.trim());
-        const matches = rows.filter(({ label }) => fold(label).includes(wanted));
-        const direction = this.#sort(matches);
+        const sorted = [...rows];
+        const direction = this.#sort(sorted);
         const head = columns.map(([title]) =>
             Object.assign(element('th', '', button(title, title)), {
                 ariaSort: title === this.#title ? direction : null,
             }),
         );
         // Narrow screens don't line the cells up, so they show a label in each one.
-        const body = matches
+        const body = sorted
             .slice(0, this.#limit)
             .map(row =>
                 element(
@@ -65,14 +69,13 @@ export class Table {
                     ),
                 ),
             );
-        const empty = rows.length > 0 ? 'Nothing matches the filter.' : 'None so far.';
         const caption = [
-            ...(matches.length === 0 ? [empty] : []),
-            ...(matches.length > body.length
-                ? [button(`Show all ${number(matches.length)}`, '')]
-                : []),
+            ...(rows.length === 0 ? [emptyText] : []),
+            ...(rows.length > body.length ? [button(`Show all ${number(rows.length)}`, '')] : []),
         ];
 
+        body[FIRST_ROWS]?.setAttribute('tabindex', '-1');
+        this.#emptyText = emptyText;
         this.#rows = rows;
         patch(this.#table, [
             element('caption', '', ...caption),
@@ -82,15 +85,23 @@ export class Table {
     }
 
     /** A column's second click reverses it, and the third restores the original order. */
-    #choose(/** @type {string} */ title) {
+    #sortBy(/** @type {string} */ title) {
         const isSame = title === this.#title;
 
-        if (title === '') {
-            this.#limit = Infinity;
-        } else {
-            this.#title = isSame && this.#isReversed ? '' : title;
-            this.#isReversed = isSame && !this.#isReversed;
-        }
+        this.#title = isSame && this.#isReversed ? '' : title;
+        this.#isReversed = isSame && !this.#isReversed;
+        this.draw();
+        this.scrollToTop();
+    }
+
+    /** The button disappears, so the focus moves to the first row that it has revealed. */
+    #showAll() {
+        this.#limit = Infinity;
+        this.draw();
+        const row = /** @type {HTMLElement} */ (this.#table.querySelector('tr[tabindex]'));
+
+        row.focus({ preventScroll: true });
+        row.scrollIntoView({ block: 'nearest' });
     }
 
     /** Sorts in place, with text ascending or numbers descending at first. Returns the direction. */

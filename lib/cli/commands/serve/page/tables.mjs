@@ -4,7 +4,7 @@ import { clock, element, find, number, patch } from './dom.mjs';
 import { Table } from './sortable-table.mjs';
 
 /** @typedef {import('../../../fleet/types.js').Dashboard} Dashboard */
-/** @typedef {{ label: string, level?: string, trouble: string }} Verdict */
+/** @typedef {{ level?: string, trouble: string }} Verdict */
 /** @typedef {Dashboard['queues'][0] & Verdict} Queue */
 /** @typedef {Dashboard['brokers'][0] & Verdict} Broker */
 /** @typedef {import('./sortable-table.mjs').Column<Queue>} QueueColumn */
@@ -12,6 +12,11 @@ import { Table } from './sortable-table.mjs';
 /** Each broker's short name, such as `#2`. @type {Map<string, string>} */
 let shortNames = new Map();
 
+/** Every queue, and whether there may be more. */
+let allQueues = { isPartial: false, rows: /** @type {Queue[]} */ ([]) };
+
+const filter = /** @type {HTMLInputElement} */ (find('#filter'));
+const fold = (/** @type {string} */ text) => text.normalize().toLowerCase();
 const severity = (/** @type {Verdict} */ { level = '' }) => ['warning', 'error'].indexOf(level);
 
 /** @type {import('./sortable-table.mjs').Column<Queue | Broker>} */
@@ -38,7 +43,7 @@ const BROKER_COLUMNS = {
         ({ address }) =>
             element(
                 'div',
-                '',
+                'address',
                 element('small', '', `${shortNames.get(address)} `),
                 element('span', '', address),
             ),
@@ -55,22 +60,27 @@ const BROKER_COLUMNS = {
 const queueTable = new Table('#queues', QUEUE_COLUMNS);
 const brokerTable = new Table('#brokers', BROKER_COLUMNS);
 
-/** @type {Table<Dashboard['changes'][0] & { label: string }>} */
+/** @type {Table<Dashboard['changes'][0] & { level?: string }>} */
 const changeTable = new Table('#changes', {
     Time: [({ at }) => Date.parse(at), ({ at }) => clock(Date.parse(at))],
-    Broker: [({ address }) => address],
+    Broker: [({ address }) => address, ({ address }) => element('div', 'address', address)],
     Event: [({ text }) => text],
 });
 
-export function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queues }) {
-    /** @type {Map<string | undefined, Dashboard['problems']>} */
-    const bySubject = new Map();
+filter.addEventListener('input', () => {
+    drawQueues();
+    queueTable.scrollToTop();
+});
+
+export function drawTables(
+    /** @type {Dashboard} */ { brokers, changes, problems, queues, unknown },
+) {
+    const bySubject = Map.groupBy(problems, ({ subject }) => subject);
     /** @type {(label: string) => Verdict} */
     const judge = label => {
         const found = bySubject.get(label) ?? [];
 
         return {
-            label,
             level: found[0]?.level,
             trouble: found.map(({ message }) => message).join('; '),
         };
@@ -80,12 +90,10 @@ export function drawTables(/** @type {Dashboard} */ { brokers, changes, problems
     const usable = brokers.filter(({ isUsable }) => isUsable).length;
     const summary = `${usable} of ${brokers.length} accepting messages`;
 
-    for (const problem of problems) {
-        bySubject.set(problem.subject, (bySubject.get(problem.subject) ?? []).concat(problem));
-    }
     shortNames = new Map(brokers.map(({ address }, index) => [address, `#${index + 1}`]));
-    queueTable.draw(
-        queues
+    allQueues = {
+        isPartial: unknown.length > 0,
+        rows: queues
             .map(queue => ({ ...queue, ...judge(queue.name) }))
             .sort(
                 (a, b) =>
@@ -93,17 +101,28 @@ export function drawTables(/** @type {Dashboard} */ { brokers, changes, problems
                     size(b) - size(a) ||
                     Number(b.atLeast.dead) - Number(a.atLeast.dead),
             ),
-    );
+    };
+    drawQueues();
     brokerTable.draw(
         brokers
             .map(broker => ({ ...broker, ...judge(broker.address) }))
             .sort((a, b) => severity(b) - severity(a)),
     );
-    changeTable.draw(changes.map(change => ({ ...change, label: change.address })));
-    find('#count').textContent = `(${number(queues.length)})`;
-    find('#partial').textContent = queues.some(queue => queue.waiting === null) ? '(at least)' : '';
+    changeTable.draw(changes);
     patch(find('#usable'), [
         element('span', usable > 0 && usable === brokers.length ? 'good' : 'error', summary),
+    ]);
+}
+
+function drawQueues() {
+    const { isPartial, rows } = allQueues;
+    const wanted = fold(filter.value.trim());
+    const matches = rows.filter(({ name }) => fold(name).includes(wanted));
+    const all = `${isPartial ? 'at least ' : ''}${number(rows.length)}`;
+
+    queueTable.draw(matches, rows.length > 0 ? 'No queue matches the filter.' : 'None so far.');
+    patch(find('#count'), [
+        new Text(wanted ? `(${number(matches.length)} of ${all})` : `(${all})`),
     ]);
 }
 
