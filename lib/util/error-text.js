@@ -1,6 +1,6 @@
 'use strict';
 
-// Turns whatever user code throws into one line of text.
+// Turns whatever user code throws into one line of text, for the log or a dead letter's reason.
 //
 // We never hand the error itself to a logger. Some drop it (pino, after a string), and others print
 // everything attached to it, which for an HTTP client includes the request's credentials. Staying
@@ -14,6 +14,10 @@ const { oneLine } = require('./logger.js');
 const MAX_SUMMARY_LENGTH = 1000;
 const MAX_STACK_LENGTH = 3000;
 const MAX_CAUSES = 4;
+/** A reason stays in Redis, so its stack traces share one limit. */
+const MAX_STORED_STACK_LENGTH = 4000;
+
+const UNKNOWN_ERROR = 'unknown error (cannot convert it to a string)';
 
 /** Describes an error and its causes, without stack traces. Never throws. */
 function errorText(/** @type {unknown} */ error) {
@@ -22,9 +26,30 @@ function errorText(/** @type {unknown} */ error) {
 
 /** Like `errorText`, with a stack trace for each. */
 function errorDetails(/** @type {unknown} */ error) {
-    return describeChain(error, (part, isCause) =>
-        `${summaryOf(part, isCause)} ${framesOf(part)}`.trimEnd(),
-    );
+    return describeChain(error, detailsOf);
+}
+
+/**
+ * Returns the `error` of a dead letter's reason, as JSON. It has nothing that `errorDetails` leaves
+ * out. Its `stack` ends with the causes. Never throws.
+ */
+function errorJson(/** @type {unknown} */ error) {
+    try {
+        const stack = describeChain(error, (part, isCause) =>
+            isCause ? detailsOf(part, true) : framesOf(part),
+        );
+        const fields = {
+            ...fieldsOf(error),
+            stack: stack.replace(/^; /, '').slice(0, MAX_STORED_STACK_LENGTH),
+        };
+
+        // Other JSON parsers reject half of a surrogate pair.
+        return JSON.stringify(fields, (name, text) =>
+            name ? text?.toWellFormed() || undefined : text,
+        );
+    } catch {
+        return JSON.stringify({ message: UNKNOWN_ERROR });
+    }
 }
 
 /** @type {(error: unknown, describe: (part: unknown, isCause: boolean) => string) => string} */
@@ -38,7 +63,7 @@ function describeChain(error, describe) {
             texts.push(describe(part, texts.length > 0));
             causesOf(part).forEach(cause => chain.size <= MAX_CAUSES && chain.add(cause));
         } catch {
-            texts.push('unknown error (cannot convert it to a string)');
+            texts.push(UNKNOWN_ERROR);
         }
     }
     return texts.join('; caused by ');
@@ -65,21 +90,38 @@ function hasMessage(/** @type {any} */ value) {
     return typeof value?.message === 'string';
 }
 
-function summaryOf(/** @type {any} */ error, /** @type {boolean} */ isCause) {
+function detailsOf(/** @type {unknown} */ error, /** @type {boolean} */ isCause) {
+    return `${summaryOf(error, isCause)} ${framesOf(error)}`.trimEnd();
+}
+
+function summaryOf(/** @type {unknown} */ error, /** @type {boolean} */ isCause) {
+    const { code, message, name } = fieldsOf(error, isCause);
+    const text = [name, message].filter(Boolean).join(': ');
+
+    return code && !text.includes(code) ? `${text} (${code})` : text;
+}
+
+/**
+ * Picks the parts of an error that are safe to show. The name and the message share one limit.
+ *
+ * @returns {{ name?: string, code?: string, message: string }}
+ */
+function fieldsOf(/** @type {any} */ error, isCause = false) {
     if (!hasMessage(error)) {
         // Show a thrown object's own values, but only the class of one that's attached as a cause.
         const options = { breakLength: Infinity, customInspect: false, depth: isCause ? -1 : 0 };
+        const text = typeof error === 'string' ? error : inspect(error, options);
 
-        return oneLine(
-            typeof error === 'string' ? error : inspect(error, options),
-            MAX_SUMMARY_LENGTH,
-        );
+        return { message: oneLine(text, MAX_SUMMARY_LENGTH) };
     }
-    const { code, message, name } = error;
-    const text = [name, message].filter(part => part && typeof part === 'string').join(': ');
-    const hasCode = ['number', 'string'].includes(typeof code) && !text.includes(code);
+    const { code, message } = error;
+    const name = typeof error.name === 'string' ? oneLine(error.name) : '';
 
-    return oneLine(text, MAX_SUMMARY_LENGTH) + (hasCode ? ` (${oneLine(String(code))})` : '');
+    return {
+        name,
+        code: ['number', 'string'].includes(typeof code) ? oneLine(String(code)) : undefined,
+        message: oneLine(message, MAX_SUMMARY_LENGTH - (name && `${name}: `).length),
+    };
 }
 
 /** Leaves out the start of the stack trace, which repeats the message. */
@@ -94,4 +136,4 @@ function framesOf(/** @type {any} */ error) {
     return oneLine(frames.join(' '), MAX_STACK_LENGTH);
 }
 
-module.exports = { errorDetails, errorText };
+module.exports = { errorDetails, errorJson, errorText };

@@ -7,8 +7,10 @@ const { execFileSync } = require('node:child_process');
 const { dirname, join } = require('node:path');
 const { parse } = require('yaml');
 
-const { times } = require('../../../harness/helpers.js');
+const { silentLogger, times } = require('../../../harness/helpers.js');
+const { core } = require('../../../harness/imqueue.js');
 const { waitFor } = require('../../../harness/wait.js');
+const { RustUDPClusterManager } = require('../../../index.js');
 const { findServer } = require('../../../lib/testing/find-server.js');
 const { ROOT, readSource } = require('../../support/repository.js');
 const { exit, fill, ids, message, numbers, testFleet } = require('../broker/drain/fleet.js');
@@ -88,6 +90,29 @@ function testUsers({ config, name, server }) {
         await expect(asService('FLUSHALL')).rejects.toThrow('NOPERM');
         await expect(callAs(broker, announcer, 'FLUSHALL')).rejects.toThrow('NOPERM');
         await expectLocked(broker);
+    });
+
+    testFleet(`${name} let a service store a dead letter's reason, and delete it`, async fleet => {
+        const broker = await start(fleet, { announcer: null, config, server });
+        const logger = silentLogger;
+        const manager = new RustUDPClusterManager({
+            atLeastOnce: true,
+            brokers: [broker.address],
+            logger,
+        });
+        const options = { ...SERVICE, clusterManagers: [manager], logger, watcherCheckDelay: 100 };
+        const queue = new core.ClusteredRedisQueue('A', options);
+        const reasons = () => broker.call('HLEN', 'imq:A:dead-letters:reasons');
+
+        fleet.keep({ close: () => queue.destroy().then(() => manager.destroy()) });
+        await queue
+            .on('error', () => {})
+            .on('message', () => {})
+            .start();
+        await broker.call('LPUSH', 'imq:A', 'bad', 'worse');
+        await waitFor(async () => (await reasons()) === 2, 20_000);
+        await broker.call('RPOP', 'imq:A:dead-letters');
+        await waitFor(async () => (await reasons()) === 1, 20_000);
     });
 
     testFleet(`${name} allow a drain and the recovery of staged messages`, async fleet => {

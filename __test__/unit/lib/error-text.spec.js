@@ -1,6 +1,6 @@
 'use strict';
 
-const { errorDetails, errorText } = require('../../../lib/util/error-text.js');
+const { errorDetails, errorJson, errorText } = require('../../../lib/util/error-text.js');
 
 const UNKNOWN = 'unknown error (cannot convert it to a string)';
 
@@ -121,4 +121,42 @@ it('keeps the stack of a huge error, and limits an endless chain of causes', () 
 
     expect(text).toContain('x at app.js:1');
     expect(text.length).toBeLessThan(21_000);
+});
+
+describe("a dead letter's error", () => {
+    const stored = error => JSON.parse(errorJson(error));
+
+    it('has its name, code, message, stack and causes, but no other property', () => {
+        const cause = anError('refused', { request: new Request() });
+        const json = errorJson(anError('mail\nis down', { cause, code: 503, token: 'secret' }));
+
+        expect(JSON.parse(json)).toEqual({
+            code: '503',
+            message: 'mail is down',
+            name: 'Error',
+            stack: expect.stringMatching(/^at .*; caused by Error: refused at /),
+        });
+        expect(json).not.toContain('secret');
+    });
+
+    it.each([
+        ['null', () => null, 'null'],
+        ['a string', () => 'no room', 'no room'],
+        ['a nested object', () => ({ config: { key: 'secret' } }), '{ config: [Object] }'],
+        ['a revoked proxy', revokedProxy, UNKNOWN],
+        ['half of a surrogate pair', () => 'a\ud83d', 'a\ufffd'],
+    ])('only has a message for %s', (_, create, message) => {
+        expect(stored(create())).toEqual({ message });
+    });
+
+    it('is bounded, and shows no more of a message than the log', () => {
+        const huge = 'x'.repeat(10_000_000);
+        const fields = { code: huge, name: huge, stack: `at ${huge}` };
+        const error = anError(huge, { ...fields, cause: anError(huge, fields) });
+
+        expect(errorJson(error).length).toBeLessThan(5500);
+        expect(errorText(error)).toContain(
+            `${stored(error).name}: ${stored(error).message} `.trim(),
+        );
+    });
 });

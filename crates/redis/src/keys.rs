@@ -14,6 +14,9 @@ pub const DELAYED_SUFFIX: &str = ":delayed";
 /// The suffix of a [`dead_letter_key`].
 pub const DEAD_LETTER_SUFFIX: &str = ":dead-letters";
 
+/// Appended to a [`dead_letter_key`] to name the hash that says why each of those messages failed.
+pub const REASONS_SUFFIX: &str = ":reasons";
+
 /// The suffix of a [`sweeper_key`].
 pub const SWEEPER_SUFFIX: &str = ":sweeper";
 

@@ -93,7 +93,7 @@ pub use api::{
     QueueOptions, ReceiverKind, Request, Settings, Stats, Tracking,
 };
 pub use handle::Transport;
-pub use leases::{HandlerOutcome, LeaseLimits, QueueStats};
+pub use leases::{ErrorJson, HandlerOutcome, LeaseLimits, QueueStats};
 pub use packet::decompress_zstd;
 pub use routing::{
     BrokerCounters, CircuitCause, CircuitState, Failure, Membership, OutboxStats, RoutingConfig,

@@ -2,7 +2,14 @@
 
 // Messages that crash their consumer or can't be handled at all.
 
-const { SAFE, failureCounts, scenario, withoutBackoff } = require('./helpers.js');
+const {
+    SAFE,
+    deadLetters,
+    failureCounts,
+    reasons,
+    scenario,
+    withoutBackoff,
+} = require('./helpers.js');
 
 const CRASHES = {
     'process.exit(1)': 'process.exit(1);',
@@ -29,8 +36,10 @@ for (const [crash, source, manager] of [
             await queue.start();`;
                 let crashes = 0;
                 let child;
+                const pids = [];
                 const start = () => {
                     child = world.process(worker, { manager, name: 'Work', options: SAFE });
+                    pids.push(child.pid);
                     child.on('message', world.receive).once('exit', () => ++crashes < 8 && start());
                 };
 
@@ -53,6 +62,10 @@ for (const [crash, source, manager] of [
                     await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1),
                     [packet],
                 );
+                const [{ attempts, cause, process: owner }] = await reasons(world);
+
+                world.checkEqual('its reason says so', [cause, attempts], ['crash', 5]);
+                world.checkMatch('and names the last of them', owner, `pid:${pids[4]}:`);
                 world.checkEqual('its failure count is deleted', await failureCounts(world), []);
             },
             { brokers: 1 },
@@ -114,6 +127,13 @@ exports['dead letters: an undecodable packet is kept, in a list that a queue can
             /1 packet for imq:Work that cannot be decoded/.test(world.warnings),
         );
         world.checkEqual('stats() counts it', world.manager.stats().queues.Work.deadLetters, 1);
+        const [{ attempts, cause, error }] = await reasons(world);
+
+        world.checkEqual(
+            'it has a reason',
+            [cause, attempts, error.name],
+            ['badPacket', 1, 'SyntaxError'],
+        );
 
         await broker.call(
             'LSET',
@@ -144,6 +164,7 @@ exports['dead letters: a call whose reply keeps failing is set aside, and can be
                 withoutBackoff(world, () => broker.call('EXISTS', 'imq:Work:dead-letters')),
             );
             world.checkEqual('the handler runs five times', tries, 5);
+            world.checkEqual('its reason says why', (await reasons(world))[0].cause, 'replyFailed');
             worker.removeAllListeners().on('message', world.receive);
             await other.call(
                 'LPUSH',
@@ -152,4 +173,59 @@ exports['dead letters: a call whose reply keeps failing is set aside, and can be
             );
         },
         { manager: { atLeastOnce: true } },
+    );
+
+exports['dead letters: a reason has the last error, and stays behind when a queue takes its job'] =
+    scenario(
+        async (world, broker) => {
+            const options = { watcherCheckDelay: 100 };
+            const fail = (name, error) =>
+                world
+                    .createQueue(name, options)
+                    .removeAllListeners('message')
+                    .on('message', async () => Promise.reject(error()))
+                    .start();
+            const startedAt = Date.now();
+            let runs = 0;
+
+            await world.push(broker, 1);
+            const packets = await broker.call('LRANGE', 'imq:Work', 0, -1);
+
+            await fail('Work', () =>
+                Object.assign(new TypeError(`run ${++runs} \ud83d`), {
+                    code: 'EMAIL',
+                    token: 'secret',
+                }),
+            );
+            await world.expectEqual('the packet is unchanged', () => deadLetters(world), packets);
+            const [{ error, process: owner, time, ...rest }] = await reasons(world);
+            const { stack, ...summary } = error;
+
+            world.checkEqual('the reason counts the runs', rest, { attempts: 2, cause: 'error' });
+            world.checkEqual('it has the last error', summary, {
+                code: 'EMAIL',
+                message: 'run 2 \ufffd',
+                name: 'TypeError',
+            });
+            world.checkMatch('and its stack', stack, /^at .*dead-letters\.js:\d+/);
+            world.checkMatch('and the process', owner, `pid:${process.pid}:`);
+            world.checkAtLeast('and the time', time, startedAt);
+
+            const second = await fail('Work:dead-letters', () => 'no database');
+
+            await world.expectEqual(
+                'the next list has its own reason',
+                async () => (await reasons(world, 'Work:dead-letters')).map(reason => reason.error),
+                [{ message: 'no database' }],
+            );
+            await world.expectEqual('the first one is deleted', () => reasons(world), []);
+            await world.destroy(second);
+            await world.queue({ name: 'Work:dead-letters:dead-letters', ...options });
+            await world.expectEqual(
+                'then the second',
+                () => reasons(world, 'Work:dead-letters'),
+                [],
+            );
+        },
+        { brokers: 1, manager: { atLeastOnce: true, retryDelays: [0] } },
     );

@@ -24,6 +24,10 @@ const lastingKeys = async world =>
 const leases = world => keys(world, '*:worker:*');
 const deadLetters = async (world, queue = 'Work') =>
     (await onAll(world, 'LRANGE', `imq:${queue}:dead-letters`, 0, -1)).flat();
+const reasons = async (world, queue = 'Work') =>
+    (await onAll(world, 'HVALS', `imq:${queue}:dead-letters:reasons`))
+        .flat()
+        .map(text => JSON.parse(text));
 const setMaxMemory = (world, bytes) => onAll(world, 'CONFIG', 'SET', 'maxmemory', bytes);
 const scheduled = async (world, queue = 'Work') =>
     (await onAll(world, 'ZRANGE', `imq:${queue}:delayed`, 0, -1)).flat();
@@ -66,6 +70,7 @@ module.exports = {
     lastingKeys,
     leases,
     onAll,
+    reasons,
     scenario,
     scheduled,
     setMaxMemory,

@@ -51,7 +51,7 @@ exports['cleanup keeps a reply that reaches a broker before its client connects'
         await world.expectAbove(
             'cleanup runs several times',
             () => world.count(broker, 'scan'),
-            scans + 6,
+            scans + 9,
         );
         await world.queue({ name: 'Slow-0:client' });
     },

@@ -46,6 +46,15 @@ impl Step {
         let index = index_key(queue, &self.consumer);
         let leases = self.key_names();
         let max_bytes = settings.lease_limits.step_bytes;
+        let dead_letter = |error: Option<ErrorReply>| {
+            let (reply_queue, reply) = error.map(|error| (error.key, error.packet)).unzip();
+            let keys = self.keys().iter();
+            let reasons = Vec::from_iter(keys.map(|key| key.cause.reason(&key.name, unix_ms)));
+            DEAD_LETTER.eval(
+                (&index, queue, dead_letter_key(queue), &leases, reply_queue),
+                (max_bytes, reply.unwrap_or_default(), reasons),
+            )
+        };
         let only = match &self.task {
             Task::Complete {
                 outcome,
@@ -55,11 +64,8 @@ impl Step {
             } => match outcome {
                 // This is the hot path, and plain commands cost Redis less than a script.
                 Outcome::Acknowledge => return self.commands_without_scripts(),
-                Outcome::Requeue => MOVE.eval((index, queue, leases), (max_bytes, FRONT, "remove")),
-                Outcome::DeadLetter => MOVE.eval(
-                    (index, dead_letter_key(queue), leases),
-                    (max_bytes, BACK, "remove"),
-                ),
+                Outcome::Requeue => MOVE.eval((index, queue, leases), (max_bytes, "remove")),
+                Outcome::DeadLetter => dead_letter(None),
                 Outcome::Retry(cause) => {
                     let jitter = Vec::from_iter(leases.iter().map(|_| cause.jitter(random())));
                     RETRY.eval(
@@ -88,13 +94,9 @@ impl Step {
                             settings.max_message_bytes,
                         )
                     });
-                let (reply_queue, reply) = error.map(|error| (error.key, error.packet)).unzip();
-                DEAD_LETTER.eval(
-                    (index, queue, dead_letter_key(queue), leases, reply_queue),
-                    reply,
-                )
+                dead_letter(error)
             }
-            Task::Recover { .. } => MOVE.eval((index, queue, leases), (max_bytes, FRONT, "keep")),
+            Task::Recover { .. } => MOVE.eval((index, queue, leases), (max_bytes, "keep")),
             Task::Renew { keys, new_names } => {
                 let renames = Vec::from_iter(leases.into_iter().zip(new_names));
                 let numbers = Vec::from_iter(keys.iter().filter_map(|key| key.lease));

@@ -20,6 +20,7 @@ use std::rc::Rc;
 
 use super::backoff::RetryCause;
 use super::lease::{HandlerOutcome, Lease, LeaseState, Outcome};
+use super::reason::Cause;
 use super::{Endpoint, LeaseId, LeaseTable, Time};
 
 impl LeaseTable {
@@ -65,13 +66,13 @@ impl LeaseTable {
                 "the handler finished after destroy(), without a reply",
                 now,
             ),
-            HandlerOutcome::Failed => self.complete(
-                id,
-                Outcome::Retry(RetryCause::HandlerFailed),
-                "the handler failed",
-                now,
-            ),
-            HandlerOutcome::Undecodable => {
+            HandlerOutcome::Failed(error) => {
+                lease.cause = Cause::Error(error);
+                let retry = Outcome::Retry(RetryCause::HandlerFailed);
+                self.complete(id, retry, "the handler failed", now)
+            }
+            HandlerOutcome::Undecodable(error) => {
+                lease.cause = Cause::BadPacket(error);
                 self.complete(id, Outcome::DeadLetter, "the packet cannot be decoded", now)
             }
         }
@@ -132,7 +133,9 @@ impl LeaseTable {
 
     /// Completes the lease if its handler has finished and no replies are pending.
     fn complete_if_answered(&mut self, id: LeaseId, now: Time) {
-        let lease = &self.leases[&id];
+        let Some(lease) = self.leases.get_mut(&id) else {
+            return;
+        };
         if !matches!(lease.state, LeaseState::Replying) || lease.pending_replies > 0 {
             return;
         }
@@ -143,6 +146,7 @@ impl LeaseTable {
             None => {}
         }
         if lease.has_failed_reply {
+            lease.cause = Cause::ReplyFailed;
             self.complete(
                 id,
                 Outcome::Retry(RetryCause::Interrupted),

@@ -20,6 +20,7 @@ use tracing::{debug, field};
 use super::backoff::RetryCause;
 use super::duplicates::Fingerprint;
 use super::queue::RunningToken;
+use super::reason::{Cause, ErrorJson};
 use super::{Endpoint, LeaseId, Slot, Time};
 use crate::packet::Marker;
 
@@ -80,7 +81,7 @@ pub(crate) enum Outcome {
 }
 
 /// The result of running a message's handlers.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub enum HandlerOutcome {
     /// There's no reason to run the handlers again.
     Finished,
@@ -88,9 +89,9 @@ pub enum HandlerOutcome {
     /// replies at that point.
     FinishedAfterDestroy,
     /// The handlers weren't called because the packet couldn't be decoded.
-    Undecodable,
+    Undecodable(ErrorJson),
     /// A handler threw or rejected, and the message should be retried.
-    Failed,
+    Failed(ErrorJson),
 }
 
 /// A Redis key that holds a leased message.
@@ -130,6 +131,8 @@ pub(super) struct Lease {
     pub(super) fingerprint: Option<Fingerprint>,
     /// The key to delete along with the lease if the message succeeds.
     pub(super) failure_count_key: Option<Rc<str>>,
+    /// What to say if the message becomes a dead letter.
+    pub(super) cause: Cause,
     /// The highest redelivery marker among the message's copies, i.e. the client's resend count.
     pub(super) marker: Marker,
     /// Where the client expects the reply: the broker of the copy with the highest marker.
@@ -156,6 +159,7 @@ impl Lease {
             protection: Protection::NotNeeded,
             fingerprint: None,
             failure_count_key: None,
+            cause: Cause::default(),
             marker: 0,
             reply_broker: None,
             has_replied: false,

@@ -41,6 +41,7 @@
 //! | `limits.rs` | Size limits for pages, steps and rounds |
 //! | `backoff.rs` | The schedules for retries |
 //! | `failure_count.rs` | The key that counts a message's failures |
+//! | `reason.rs` | Why a message became a dead letter |
 //! | `peers.rs` | Dead consumer detection |
 //! | `duplicates.rs`, `recent.rs` | Duplicate detection |
 //! | `queue.rs` | Per-queue settings, concurrency limits and counters |
@@ -58,6 +59,7 @@ mod limits;
 mod log;
 mod peers;
 mod queue;
+mod reason;
 pub(crate) mod recent;
 mod results;
 mod shutdown;
@@ -77,6 +79,7 @@ pub use limits::LeaseLimits;
 pub(crate) use log::LogRecord;
 pub use queue::QueueStats;
 pub(crate) use queue::{ConcurrencyLimiter, QueueSettings, Slot};
+pub use reason::ErrorJson;
 pub(crate) use results::StepResult;
 pub(crate) use steps::Step;
 pub(crate) use table::{LeaseTable, Reservation};

@@ -1,13 +1,12 @@
--- Moves leased messages to their queue or its dead letter queue, without counting a failure.
+-- Moves leased messages to the front of their queue, without counting a failure.
 --
 -- KEYS[1]    the consumer's lease index
--- KEYS[2]    the destination list
+-- KEYS[2]    the queue
 -- KEYS[3..]  the leases
 -- ARGV[1]    the byte limit
--- ARGV[2]    which end of the list to push to. RIGHT is the front of a queue
--- ARGV[3]    `remove` the leases from the index, or `keep` them in case a pop still fills them
+-- ARGV[2]    `remove` the leases from the index, or `keep` them in case a pop still fills them
 -- Returns    for each lease up to the limit: 1 if it held a message, otherwise 0
-local index, list = KEYS[1], KEYS[2]
+local index, queue = KEYS[1], KEYS[2]
 local room, outcomes = tonumber(ARGV[1]), {}
 
 -- This no-op write lets the rest of the script run even if Redis is full.
@@ -18,11 +17,11 @@ for position = 3, #KEYS do
 
   -- A reply queue's lease holds a whole batch, newest on the left. Batches are never this long.
   for _ = 1, 1000 do
-    local packet = redis.call('LMOVE', lease, list, 'LEFT', ARGV[2])
+    local packet = redis.call('LMOVE', lease, queue, 'LEFT', 'RIGHT')
     if not packet then break end
     outcome, room = 1, room - #packet
   end
-  if ARGV[3] == 'remove' then
+  if ARGV[2] == 'remove' then
     redis.call('ZADD', index, 'XX', 0, lease)
   end
   outcomes[#outcomes + 1] = outcome

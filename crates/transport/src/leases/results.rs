@@ -121,7 +121,7 @@ impl LeaseTable {
                         KeyResult::Missing => {}
                         KeyResult::Done => self.report_outcome(&queue, outcome, &key),
                         KeyResult::TooManyFailures => {
-                            let read = Task::ReadDeadLetter(LeaseKey::foreign(key.name));
+                            let read = Task::ReadDeadLetter(LeaseKey { lease: None, ..key });
                             self.add_step(broker, step_with(read));
                         }
                     }

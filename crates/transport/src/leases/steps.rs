@@ -24,6 +24,7 @@ use super::index_page::IndexPage;
 use super::lease::{LeaseState, Outcome};
 use super::peers::{ConsumerHeartbeat, Peers};
 use super::queue::Queue;
+use super::reason::Cause;
 use super::{Endpoint, LeaseAction, LeaseId, LeaseTable, Time};
 
 /// How often a consumer sends its heartbeat. It's considered dead after missing five (`peers.rs`),
@@ -97,6 +98,7 @@ pub(crate) struct LeaseKey {
     pub(super) lease: Option<LeaseId>,
     pub(crate) name: String,
     pub(super) failure_count_key: Option<Rc<str>>,
+    pub(super) cause: Cause,
 }
 
 /// The table's pending work on one broker.
@@ -290,6 +292,7 @@ impl LeaseTable {
                     lease: Some(*id),
                     name: stored.name.clone(),
                     failure_count_key: lease.failure_count_key.clone(),
+                    cause: lease.cause.clone(),
                 };
                 match (lease.outcome(), &lease.state) {
                     (Some(outcome), _) => completed
@@ -505,6 +508,7 @@ impl LeaseKey {
             lease: None,
             name,
             failure_count_key: None,
+            cause: Cause::default(),
         }
     }
 }

@@ -13,6 +13,7 @@ use super::duplicates::{Duplicates, Fingerprint, FirstCopy};
 use super::failure_count::failure_count_key;
 use super::lease::{Lease, LeaseState, Outcome, Protection, StoredKey};
 use super::queue::{ConcurrencyLimiter, Queue, QueueSettings, QueueStats, Slot};
+use super::reason::Cause;
 use super::steps::BrokerWork;
 use super::{Endpoint, LeaseAction, LeaseId, LeaseLimits, LogRecord, Time};
 use crate::packet::{self, Marker};
@@ -323,12 +324,19 @@ impl LeaseTable {
         let Some(lease) = self.leases.get_mut(&id) else {
             return;
         };
+        if matches!(state, LeaseState::TimedOut { .. }) {
+            lease.cause = Cause::Timeout;
+        }
         lease.set_state(id, state, reason);
         if let Some(message) = lease.fingerprint {
             self.duplicates.release(message, id);
         }
         if let Some(outcome) = lease.outcome() {
+            let cause = lease.cause.clone();
             for duplicate in mem::take(&mut lease.duplicates) {
+                if let Some(copy) = self.leases.get_mut(&duplicate) {
+                    copy.cause = cause.clone();
+                }
                 self.complete(duplicate, outcome, "the first copy finished", now);
             }
         }

@@ -120,6 +120,6 @@ fn writes(key: &str, value: Value) -> Vec<Cmd> {
             let add = |(packet, score): (&Bytes, &f64)| command("ZADD", (key, *score, &packet[..]));
             members.iter().map(add).collect()
         }
-        (Value::String { .. }, _) => Vec::new(),
+        (Value::Hash(_) | Value::String { .. }, _) => Vec::new(),
     }
 }

@@ -162,7 +162,7 @@ fn failed_job_follows_its_schedule_and_becomes_a_dead_letter_even_on_a_full_brok
         );
         fleet.brokers[0].set_full(true);
         for (retries, delay) in delays.iter().enumerate() {
-            fleet.finish(HandlerOutcome::Failed);
+            fleet.finish(HandlerOutcome::Failed("{}".into()));
             if *delay > 0 {
                 fleet.run(delay - 500);
                 assert_eq!(fleet.started.len(), retries + 1, "too early: {delays:?}");
@@ -170,7 +170,7 @@ fn failed_job_follows_its_schedule_and_becomes_a_dead_letter_even_on_a_full_brok
             fleet.run(delay / 4 + 1500);
             assert_eq!(fleet.started.len(), retries + 2, "too late: {delays:?}");
         }
-        fleet.finish(HandlerOutcome::Failed);
+        fleet.finish(HandlerOutcome::Failed("{}".into()));
         fleet.run(1500);
         assert_eq!(fleet.started.len(), delays.len() + 1);
         assert_eq!(fleet.brokers[0].list(DEAD_LETTERS), ["a"]);
@@ -200,7 +200,7 @@ fn message_that_times_out_runs_five_times_whatever_the_retry_delays_are() {
 fn failed_job_goes_to_the_back_of_its_queue_if_scripts_are_forbidden() {
     let mut fleet = busy_fleet(true);
     fleet.brokers[0].reject("EVAL", FORBIDDEN);
-    fleet.finish(HandlerOutcome::Failed);
+    fleet.finish(HandlerOutcome::Failed("{}".into()));
     assert_eq!(fleet.brokers[0].list(QUEUE), ["c", "a"]);
 }
 

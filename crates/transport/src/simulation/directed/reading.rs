@@ -73,7 +73,7 @@ fn shutdown_logs_what_a_frozen_broker_may_still_hold() {
 fn undecodable_messages_become_dead_letters_in_order() {
     for allows_scripts in [true, false] {
         let mut fleet = busy_fleet(allows_scripts);
-        (0..2).for_each(|_| fleet.finish(HandlerOutcome::Undecodable));
+        (0..2).for_each(|_| fleet.finish(HandlerOutcome::Undecodable("{}".into())));
         assert_eq!(fleet.brokers[0].list(DEAD_LETTERS), ["a", "b"]);
         let (name, stats) = &fleet.stats().queues[0];
         assert_eq!((&**name, stats.dead_letters, stats.running), ("Work", 2, 1));

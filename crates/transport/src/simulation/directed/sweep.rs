@@ -129,6 +129,7 @@ fn cleanup_deletes_only_matching_keys_that_had_no_owner_anywhere_for_a_minute() 
         "imq:Live:extra",
         "imq:Work:extra",
         "imq:Gone:dead-letters",
+        "imq:Gone:dead-letters:reasons",
         "imq:watch:lock",
         "imq:alive:pid:3:host:b",
         "imq:eu:alive:pid:3:host:b",
@@ -180,7 +181,7 @@ fn only_the_lock_holder_sweeps_and_it_does_so_every_interval() {
         .push(("SET", Reply::Nil));
     fleet.read(QUEUE, options(true));
     fleet.run(7000);
-    assert_eq!(fleet.brokers[0].received("SCAN"), 2);
+    assert_eq!(fleet.brokers[0].received("SCAN 0 MATCH imq:*:worker:"), 2);
     assert_eq!(fleet.brokers[1].received("SCAN"), 0);
 }
 
@@ -200,8 +201,14 @@ fn scan_matches_the_prefix_literally_and_resumes_after_ten_pages() {
         },
     );
     fleet.run(7000);
-    assert_eq!(fleet.brokers[0].received(r"SCAN 0 MATCH \[\*\]:"), 1);
-    assert_eq!(fleet.brokers[0].received("SCAN 7"), 19);
+    assert_eq!(
+        fleet.brokers[0].received(r"SCAN 0 MATCH \[\*\]:*:worker:"),
+        1
+    );
+    assert_eq!(
+        fleet.brokers[0].received(r"SCAN 7 MATCH \[\*\]:*:worker:"),
+        19
+    );
 }
 
 #[test]

@@ -21,8 +21,8 @@ use crate::client::connection::{args, command, even_if_full};
 use crate::client::resp::{Parser, Reply};
 use crate::leases::SCRIPTS;
 use crate::scripts::{
-    FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, NEXT_DUE, POP_MORE, POSITIONS, PUSH_FRONT,
-    REMOVE_STRANDED, RESTORE_BATCH,
+    COMPARE_REASONS, FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, NEXT_DUE, POP_MORE,
+    POSITIONS, PUSH_FRONT, REMOVE_STRANDED, RESTORE_BATCH,
 };
 use crate::simulation::history::History;
 
@@ -35,6 +35,7 @@ const LISTS: [&str; 5] = [
     "q:worker:2",
     "q:worker:3",
 ];
+const REASONS: &str = "q:dead-letters:reasons";
 const SORTED_SETS: [&str; 3] = ["q:delayed", "q:index", "q:heartbeats"];
 
 pub(super) struct Fixture {
@@ -213,7 +214,7 @@ fn random_command(random: &mut Rng) -> Cmd {
     let [small, other_small] = [(); 2].map(|()| random.i32(-3..4));
     let count = random.u8(1..4);
     let [dead_letter, move_leases, relist, renew, retry, unlist] = SCRIPTS;
-    match random.u8(..32) {
+    match random.u8(..34) {
         0..3 => command("LPUSH", (list, packet, other_packet)),
         3 => command("RPUSH", (list, packet, other_packet)),
         4 => PUSH_FRONT.eval(
@@ -270,7 +271,7 @@ fn random_command(random: &mut Rng) -> Cmd {
         24 => relist.eval(("q:index", "q:heartbeats", lease), (packet, count)),
         25 => move_leases.eval(
             ("q:index", list, lease, other_lease),
-            (count, end, if random.bool() { "keep" } else { "remove" }),
+            (count, if random.bool() { "keep" } else { "remove" }),
         ),
         26 => renew.eval(
             ("q:index", lease, other_lease, other_lease, lease),
@@ -288,8 +289,17 @@ fn random_command(random: &mut Rng) -> Cmd {
                 lease,
                 random.bool().then_some(list),
             ),
-            packet,
+            (count, packet, r#"{"cause":"crash"}"#),
         ),
+        32 => command(
+            "HDEL",
+            (
+                if is_wrong { set } else { REASONS },
+                sha1_smol::Sha1::from(packet).digest().to_string(),
+            ),
+        ),
+        33 if random.bool() => COMPARE_REASONS.eval((list, REASONS), "count"),
+        33 => COMPARE_REASONS.eval((list, REASONS), ("letters", -i32::from(count))),
         _ => unlist.eval(("q:index", "q:heartbeats"), packet),
     }
 }
@@ -315,6 +325,15 @@ fn commands_and_scripts_match_real_redis() {
                 (set, "-inf", "+inf", "WITHSCORES"),
             ));
         }
+        let scan = command("HSCAN", (REASONS, 0, "COUNT", 500));
+        let pairs = |reply: Reply| {
+            let pairs = reply.items()[1].items().chunks(2);
+            std::collections::BTreeSet::from_iter(pairs.map(|pair| format!("{pair:?}")))
+        };
+        assert_eq!(
+            pairs(client.query_model(&scan).unwrap()),
+            pairs(client.query_real(&scan))
+        );
         let scan = command("SCAN", (0, "MATCH", "q:*r*:*", "COUNT", 1000));
         let keys = |reply: Reply| {
             let names = reply.items()[1]

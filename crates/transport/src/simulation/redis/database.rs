@@ -22,6 +22,7 @@ pub(in crate::simulation) enum Value {
     List(VecDeque<Bytes>),
     /// The score of each member.
     SortedSet(BTreeMap<Bytes, f64>),
+    Hash(BTreeMap<Bytes, Bytes>),
     String {
         bytes: Bytes,
         expires_at: Duration,
@@ -43,6 +44,7 @@ impl Database {
         let lengths = self
             .keys
             .iter()
+            .filter(|(_, value)| !matches!(value, Value::Hash(_)))
             .filter_map(|(key, value)| Some((key, length(value)?)));
         lengths
             .map(|(key, length)| (String::from_utf8_lossy(key).into_owned(), length))
@@ -84,7 +86,7 @@ impl Database {
     }
 
     /// Executes a command. A blocking pop returns nil here instead of blocking.
-    pub(super) fn execute(&mut self, request: &[Bytes]) -> Reply {
+    pub(in crate::simulation) fn execute(&mut self, request: &[Bytes]) -> Reply {
         if self.is_full && may_add_data(&request[0]) {
             return Reply::Error("OOM command not allowed when used memory > 'maxmemory'.".into());
         }
@@ -93,7 +95,7 @@ impl Database {
 
     pub(super) fn execute_even_if_full(&mut self, request: &[Bytes]) -> Reply {
         let reply = self.apply(&request[0], &request[1..]);
-        // Redis deletes lists and sets when they become empty.
+        // Redis deletes lists, sets and hashes when they become empty.
         for key in request.iter().skip(1).take(2) {
             if self.keys.get(key).and_then(length) == Some(0) {
                 self.keys.remove(key);
@@ -171,6 +173,27 @@ impl Database {
                 members.retain(|_, score| !scores.contains(score));
                 count(before - members.len())
             }
+            b"HSET" => {
+                let earlier = self.hash(key)?.insert(args[1].clone(), args[2].clone());
+                count(earlier.is_none().into())
+            }
+            b"HDEL" => {
+                let fields = self.hash(key)?;
+                count(
+                    args[1..]
+                        .iter()
+                        .filter_map(|field| fields.remove(field))
+                        .count(),
+                )
+            }
+            b"HLEN" => count(self.hash(key)?.len()),
+            b"HSCAN" => {
+                let pairs = self.hash(key)?.clone().into_iter();
+                Reply::Array(vec![
+                    bulk_string("0"),
+                    bulk_strings(pairs.flat_map(<[_; 2]>::from)),
+                ])
+            }
             _ => panic!("the model of Redis lacks {}", name.escape_ascii()),
         })
     }
@@ -211,6 +234,13 @@ impl Database {
         }
     }
 
+    fn hash(&mut self, key: &Bytes) -> Result<&mut BTreeMap<Bytes, Bytes>, Rejection> {
+        match self.entry(key, Value::Hash(BTreeMap::new())) {
+            Value::Hash(fields) => Ok(fields),
+            _ => Err(WRONG_TYPE),
+        }
+    }
+
     fn entry(&mut self, key: &Bytes, empty: Value) -> &mut Value {
         if !self.has(key) {
             self.keys.insert(key.clone(), empty);
@@ -232,7 +262,7 @@ pub(super) fn is_in_core_acl(request: &[Bytes]) -> bool {
 pub(super) fn may_add_data(name: &[u8]) -> bool {
     matches!(
         name,
-        b"LPUSH" | b"RPUSH" | b"LMOVE" | b"BLMOVE" | b"SET" | b"ZADD"
+        b"LPUSH" | b"RPUSH" | b"LMOVE" | b"BLMOVE" | b"SET" | b"ZADD" | b"HSET"
     )
 }
 
@@ -240,7 +270,7 @@ pub(super) fn is_write(name: &[u8]) -> bool {
     may_add_data(name)
         || matches!(
             name,
-            b"DEL" | b"LREM" | b"RPOP" | b"BRPOP" | b"ZREMRANGEBYSCORE"
+            b"DEL" | b"HDEL" | b"LREM" | b"RPOP" | b"BRPOP" | b"ZREMRANGEBYSCORE"
         )
 }
 
@@ -264,6 +294,7 @@ fn length(value: &Value) -> Option<usize> {
     match value {
         Value::List(list) => Some(list.len()),
         Value::SortedSet(members) => Some(members.len()),
+        Value::Hash(fields) => Some(fields.len()),
         Value::String { .. } => None,
     }
 }

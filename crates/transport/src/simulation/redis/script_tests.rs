@@ -12,6 +12,8 @@ use crate::scripts::{
     REMOVE_STRANDED, RESTORE_BATCH,
 };
 
+const REASON: &str = r#"{"cause":"crash"}"#;
+
 /// Formats a reply compactly, such as `[1 a]`.
 fn show(reply: &Reply) -> String {
     match reply {
@@ -234,14 +236,14 @@ fn move_requeues_leases_up_to_the_byte_limit_and_unindexes_them_on_request() {
     redis.lease(&["a", "b", "c"]);
     redis.call("LPUSH", ("lease:a", "newer"));
 
-    let keep = move_leases.eval(keys, (1, "RIGHT", "keep"));
+    let keep = move_leases.eval(keys, (1, "keep"));
     assert_eq!(redis.run_while_full(&keep), "[1]");
     assert_eq!(redis.call("ZCARD", "index"), "3");
 
-    let remove = move_leases.eval(keys, (1, "LEFT", "remove"));
+    let remove = move_leases.eval(keys, (1, "remove"));
     assert_eq!(redis.run_while_full(&remove), "[0 1]");
     assert_eq!(redis.scores("index"), "[lease:c 3]");
-    assert_eq!(redis.list("q"), "[b newer a]");
+    assert_eq!(redis.list("q"), "[newer a b]");
 }
 
 #[test]
@@ -307,7 +309,10 @@ fn retry_backs_off_until_the_schedule_runs_out() {
     assert_eq!(redis.run_while_full(&retry), "[2]");
     assert_eq!(redis.scores("index"), "[lease:a 1]");
 
-    let dead_letter = dead_letter.eval(("index", "q", "dead", "lease:a", "replies"), "error");
+    let dead_letter = dead_letter.eval(
+        ("index", "q", "dead", "lease:a", "replies"),
+        (99, "error", REASON),
+    );
     for reply in ["[1]", "[0]"] {
         assert_eq!(redis.run_while_full(&dead_letter), reply);
         assert_eq!(redis.list("dead"), "[a]");
@@ -315,6 +320,55 @@ fn retry_backs_off_until_the_schedule_runs_out() {
         assert_eq!(redis.scores("index"), "[]");
         assert_eq!(redis.call("KEYS", "q:failures:*"), "[]");
     }
+}
+
+#[test]
+fn dead_letter_stores_reasons_up_to_the_byte_limit() {
+    let fixture = Fixture::start();
+    let mut redis = fixture.connect();
+    let [dead_letter, ..] = SCRIPTS;
+    let keys = ("index", "q", "dead", "gone", "lease:a", "lease:b");
+    let hash = sha1_smol::Sha1::from("a").digest();
+    redis.lease(&["a", "b"]);
+    redis.call("SET", (format!("q:failures:{hash}"), 3));
+
+    let script = dead_letter.eval(keys, (1, "", "{}", REASON, "{}"));
+    assert_eq!(redis.run(&script), "[0 1]");
+    assert_eq!(redis.scores("index"), "[lease:b 2]");
+    assert_eq!(
+        redis.call("HGETALL", "dead:reasons"),
+        format!(r#"[{hash} {{"attempts":3,"cause":"crash"}}]"#)
+    );
+}
+
+#[test]
+fn dead_letter_that_cannot_have_a_reason_is_still_made_and_inherits_none() {
+    let fixture = Fixture::start();
+    let mut redis = fixture.connect();
+    let [dead_letter, ..] = SCRIPTS;
+    let script = dead_letter.eval(("index", "q", "dead", "lease:a"), (99, "", REASON));
+    let hash = sha1_smol::Sha1::from("a").digest().to_string();
+
+    for (max_memory, acl) in [(1, "+@all"), (0, "-hset"), (0, "-@hash")] {
+        redis.lease(&["a"]);
+        redis.call("HSET", ("dead:reasons", &hash, "earlier"));
+        redis.call("CONFIG", ("SET", "maxmemory", max_memory));
+        redis.call("ACL", ("SETUSER", "default", acl));
+        assert_eq!(redis.run(&script), "[1]");
+        redis.call("ACL", ("SETUSER", "default", "+@all"));
+        redis.call("CONFIG", ("SET", "maxmemory", 0));
+        assert_eq!(redis.call("EXISTS", "dead:reasons"), "0", "{acl}");
+    }
+    redis.lease(&["a"]);
+    redis.call("LPUSH", ("dead:reasons", "a queue"));
+    assert_eq!(redis.run(&script), "[1]");
+    assert_eq!(redis.list("dead:reasons"), "[a queue]");
+
+    redis.lease(&["a"]);
+    let only_these = ("resetkeys", "~index", "~q*", "~dead", "~lease:*");
+    redis.call("ACL", ("SETUSER", "default", only_these));
+    assert_eq!(redis.run(&script), "[1]");
+    assert_eq!(redis.list("dead"), "[a a a a a]");
 }
 
 #[test]

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use imqueue_common::Level;
-use imqueue_redis::keys::{DEAD_LETTER_SUFFIX, SWEEPER_SUFFIX, is_alive_key, printable};
+use imqueue_redis::keys::{
+    DEAD_LETTER_SUFFIX, REASONS_SUFFIX, SWEEPER_SUFFIX, is_alive_key, printable,
+};
 use tokio::time::Instant;
 
 use super::Sweep;
@@ -21,9 +23,10 @@ impl Sweep<'_> {
     /// Deletes matching keys whose queue hasn't had a connection for [`CLEANUP_GRACE`], unless it's
     /// connected to another broker.
     pub(super) async fn clean_up(&mut self, patterns: &BTreeSet<String>) -> Option<()> {
+        let reasons = format!("{DEAD_LETTER_SUFFIX}{REASONS_SUFFIX}");
         for pattern in patterns {
             for key in self.scan(pattern).await? {
-                let is_permanent = [":watch:lock", DEAD_LETTER_SUFFIX, SWEEPER_SUFFIX]
+                let is_permanent = [":watch:lock", DEAD_LETTER_SUFFIX, &reasons, SWEEPER_SUFFIX]
                     .iter()
                     .any(|suffix| key.ends_with(suffix));
                 if !is_permanent && !is_alive_key(&key) && self.orphans.len() < MAX_ORPHANS {

@@ -1,5 +1,6 @@
-//! Cleans up what other processes have left on a broker: abandoned leases (`leases.rs`) and,
-//! with `cleanup`, orphaned queue keys (`cleanup.rs`).
+//! Cleans up what other processes have left on a broker: abandoned leases (`leases.rs`), the
+//! reasons of removed dead letters (`reasons.rs`) and, with `cleanup`, orphaned queue keys
+//! (`cleanup.rs`).
 //!
 //! A sweep scans every key and may list every connection, so a large fleet can't afford one per
 //! process. Processes with the same settings share an expiring lock, and only its holder sweeps.
@@ -7,6 +8,7 @@
 
 mod cleanup;
 mod leases;
+mod reasons;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -19,6 +21,7 @@ use redis::{Cmd, ToRedisArgs};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::leases::{LEASE_GRACE, OwnerChecks};
+use self::reasons::ReasonChecks;
 use crate::ReceiverKind;
 use crate::api::log_code::LogCode;
 use crate::broker::Broker;
@@ -47,6 +50,7 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
         cursors: HashMap::new(),
         orphans: BTreeMap::new(),
         ownerless: BTreeSet::new(),
+        reasons: ReasonChecks::default(),
         lock: None,
     };
     while broker.connected(context).await {
@@ -127,6 +131,7 @@ struct Sweep<'a> {
     orphans: BTreeMap<String, Instant>,
     /// The leases whose owners were absent for the first time in the last sweep.
     ownerless: BTreeSet<String>,
+    reasons: ReasonChecks,
     /// The key and expiry time of the lock, if we hold it.
     lock: Option<(String, Instant)>,
 }
@@ -135,7 +140,9 @@ impl Sweep<'_> {
     async fn run_if_elected(&mut self, settings: &SweepSettings) -> Option<()> {
         self.take_lock(settings).await?;
         self.find_suspect_leases(&settings.lease_prefixes).await?;
-        self.clean_up(&settings.cleanup_patterns).await
+        self.clean_up(&settings.cleanup_patterns).await?;
+        self.delete_orphaned_reasons(settings.lease_prefixes.keys())
+            .await
     }
 
     /// Acquires or renews the lock. Returns `None` if another process holds it. If Redis rejects
