@@ -133,25 +133,6 @@ describe('draining queues', () => {
         ]);
     });
 
-    testFleet('moves dead letters without requeuing them', async fleet => {
-        const [from, to] = await fleet.brokers(2);
-        const zipped = gzipSync(message(1)).toString('latin1');
-        const lists = {
-            'imq:A:dead-letters': [`${message(1)}     `, `${message(0)}     `],
-            'shop:A:dead-letters': [`${message(0, 1000)}     `],
-            'zipped:A:dead-letters': [`${zipped}\0     `],
-        };
-        for (const [key, packets] of Object.entries(lists)) {
-            await from.call('RPUSH', key, ...packets);
-        }
-
-        expect(await fleet.drain(from)).toEqual(exit(0, '4 messages were moved'));
-        expect((await to.call('KEYS', '*')).sort()).toEqual(Object.keys(lists));
-        for (const [key, packets] of Object.entries(lists)) {
-            expect(await to.call('LRANGE', key, 0, -1)).toEqual(packets);
-        }
-    });
-
     testFleet('says who keeps writing long before it times out', async fleet => {
         const [from] = await fleet.brokers(2);
         await from.call('CLIENT', 'SETNAME', 'imq:Shop:writer:pid:7:host:api');

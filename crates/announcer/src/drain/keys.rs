@@ -5,7 +5,9 @@ use std::io::{BufReader, Read};
 
 use flate2::read::GzDecoder;
 use imqueue_heartbeat::drain::STAGED_PREFIX;
-use imqueue_redis::keys::{DELAYED_SUFFIX, Lease, is_lease_bookkeeping};
+use imqueue_redis::keys::{
+    DEAD_LETTER_SUFFIX, DELAYED_SUFFIX, Lease, REASONS_SUFFIX, is_lease_bookkeeping,
+};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use uuid::fmt::Hyphenated;
@@ -55,6 +57,12 @@ pub(super) fn queue_of(key: &str) -> &str {
         Some(lease) => lease.queue,
         None => key.strip_suffix(DELAYED_SUFFIX).unwrap_or(key),
     }
+}
+
+/// Returns the hash that holds the reasons for this key's messages, if they're dead letters.
+pub(super) fn reasons_key(key: &str) -> Option<String> {
+    key.ends_with(DEAD_LETTER_SUFFIX)
+        .then(|| format!("{key}{REASONS_SUFFIX}"))
 }
 
 /// Whether an element is a packet. See "Messages in Redis" in docs/protocol.md.

@@ -164,6 +164,8 @@ struct Drain {
     /// Queues that had a reader on the source when the drain started.
     read_queues: BTreeSet<String>,
     blockers: Blockers,
+    /// How many of the targets' free bytes the messages don't need.
+    room_for_reasons: u64,
 }
 
 impl Drain {
@@ -203,6 +205,7 @@ impl Drain {
             last_turn: String::new(),
             read_queues: BTreeSet::new(),
             blockers: Blockers::default(),
+            room_for_reasons: 0,
             options,
         })
     }
@@ -295,6 +298,7 @@ impl Drain {
         if !has_room {
             return Err(self.no_room(needed));
         }
+        self.room_for_reasons = self.free().unwrap_or_default().saturating_sub(needed);
         if !self.options.dry_run {
             info!(
                 "moving {} messages ({}); targets: {}",

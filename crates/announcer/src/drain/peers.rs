@@ -387,6 +387,9 @@ impl Peers {
         };
         match result {
             Ok(true) => {
+                if let Err(error) = target.write_reasons(key, batch).await {
+                    peer.fail(error);
+                }
                 peer.moved += batch.len();
                 return WriteOutcome::Written;
             }

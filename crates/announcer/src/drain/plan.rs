@@ -26,6 +26,11 @@ const TIMER_BYTES: u64 = 140;
 /// Redis's memory overhead for a lease, in bytes: its key, list and index entry.
 pub(super) const LEASE_OVERHEAD: u64 = 700;
 
+/// Redis's memory usage for a dead letter's reason: its rounded-up length, its field and its entry.
+pub(super) fn reason_cost(bytes: u64) -> u64 {
+    bytes + bytes / 4 + 100
+}
+
 /// A list or a sorted set.
 #[derive(Clone, Debug)]
 pub(super) struct Key {

@@ -141,9 +141,10 @@ end
 
 -- Reads the oldest messages within both limits. The first one may exceed `max_bytes`. We don't know
 -- an element's size until it's read, so we fetch a few at a time. Returns the key's length, the
--- messages and their scores, as if the oldest `skip` messages were already gone.
-function steps.read(key, kind, skip, max_len, max_bytes)
-  local total, messages, scores = math.max(0, length(key, kind) - skip), {}, {}
+-- messages and their scores, as if the oldest `skip` messages were already gone. With `reasons_key`,
+-- it also returns each dead letter's hash and its reason, which may be false.
+function steps.read(key, kind, skip, max_len, max_bytes, reasons_key)
+  local total, messages, scores, reasons = math.max(0, length(key, kind) - skip), {}, {}, {}
   local count, wanted, budget, stride = 0, math.min(total, max_len), tonumber(max_bytes), 1
   while count < wanted do
     local last = math.min(count + stride, wanted)
@@ -156,19 +157,24 @@ function steps.read(key, kind, skip, max_len, max_bytes)
       from, to, step = 1, #chunk, 2
     end
     for position = from, to, step do
-      budget = budget - #chunk[position]
+      local hash = reasons_key and redis.sha1hex(chunk[position])
+      local reason = hash and redis.pcall('HGET', reasons_key, hash)
+
+      reason = type(reason) == 'string' and reason
+      budget = budget - #chunk[position] - #(reason or '')
       if budget < 0 and count > 0 then
-        return { total, messages, scores }
+        return { total, messages, scores, reasons }
       end
       count = count + 1
       messages[count] = chunk[position]
+      reasons[count] = hash and { hash, reason }
       if step == 2 then
         scores[count] = chunk[position + 1]
       end
     end
     stride = math.max(1, math.min(16, math.floor(budget / (#messages[count] + 1))))
   end
-  return { total, messages, scores }
+  return { total, messages, scores, reasons }
 end
 
 -- Deletes the messages returned by `read`. A staged key only shrinks, so checking its length is

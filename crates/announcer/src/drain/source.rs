@@ -11,8 +11,8 @@ use thiserror::Error;
 use tracing::warn;
 use uuid::Uuid;
 
-use super::keys::KeyType;
-use super::plan::{Key, LEASE_OVERHEAD, Move, Origin, batch_cost};
+use super::keys::{KeyType, reasons_key};
+use super::plan::{Key, LEASE_OVERHEAD, Move, Origin, batch_cost, reason_cost};
 use crate::log;
 
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -81,6 +81,8 @@ pub(super) struct Batch {
     pub(super) total: u64,
     /// Each message's key on the target. Only set for leases.
     pub(super) destinations: Vec<String>,
+    /// Each message's hash, and its reason if it has one. Only set for dead letters.
+    pub(super) reasons: Vec<(String, Option<Vec<u8>>)>,
 }
 
 impl Batch {
@@ -97,6 +99,12 @@ impl Batch {
                 .map(|message| message.len() as u64)
                 .sum(),
         ) + LEASE_OVERHEAD * self.destinations.len() as u64
+            + self.reasons_cost()
+    }
+
+    pub(super) fn reasons_cost(&self) -> u64 {
+        let reasons = self.reasons.iter().flat_map(|(_, reason)| reason);
+        reasons.map(|reason| reason_cost(reason.len() as u64)).sum()
     }
 }
 
@@ -408,6 +416,7 @@ impl Source {
             messages,
             scores: Vec::new(),
             destinations,
+            reasons: Vec::new(),
         };
         Ok(TakenLeases {
             count,
@@ -422,9 +431,15 @@ impl Source {
 
     /// Reads the next batch, skipping the oldest `skip` messages. `limits` is the maximum message
     /// count and byte size. An oversized message gets a batch to itself.
-    pub(super) async fn read(&mut self, key: &Key, skip: u64, limits: (u64, u64)) -> Result<Batch> {
-        let (total, messages, scores) = self
-            .step(("read", &key.name, type_name(key), skip, limits))
+    pub(super) async fn read(
+        &mut self,
+        item: &Move,
+        skip: u64,
+        limits: (u64, u64),
+    ) -> Result<Batch> {
+        let (key, reasons_key) = (&item.key, reasons_key(&item.destination));
+        let (total, messages, scores, reasons) = self
+            .step(("read", &key.name, type_name(key), skip, limits, reasons_key))
             .await?;
         Ok(Batch {
             key_type: key.key_type,
@@ -432,6 +447,7 @@ impl Source {
             scores,
             total,
             destinations: Vec::new(),
+            reasons,
         })
     }
 

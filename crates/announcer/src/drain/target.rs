@@ -10,9 +10,10 @@ use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
 use redis::{InfoDict, Pipeline, pipe};
 use thiserror::Error;
 
-use super::keys::KeyType;
+use super::keys::{KeyType, reasons_key};
 use super::plan::{Capacity, timers};
 use super::source::{Batch, Phase, RESPONSE_TIMEOUT};
+use crate::log;
 
 /// Timeout for connecting to or checking a target. Writes get more time, because giving up on one
 /// can create duplicates.
@@ -163,6 +164,32 @@ impl Target {
         .await?;
         self.capacity.used += batch.cost();
         Ok(reply.is_some())
+    }
+
+    /// Replaces the reasons of the dead letters that were just written. This isn't part of their
+    /// transaction, so that a target that rejects the reasons still takes the messages.
+    pub(super) async fn write_reasons(
+        &mut self,
+        key: &str,
+        batch: &Batch,
+    ) -> Result<(), TargetError> {
+        let Some(key) = reasons_key(key).filter(|_| !batch.reasons.is_empty()) else {
+            return Ok(());
+        };
+        let mut commands = pipe();
+        for (hash, reason) in &batch.reasons {
+            let name = if reason.is_some() { "HSET" } else { "HDEL" };
+            commands.cmd(name).arg((&key, hash, reason)).ignore();
+        }
+        match with_timeout(CHECK_TIMEOUT, self.connection.pipeline(&commands)).await {
+            Err(error @ ClientError::Reply { .. }) => {
+                log::warn_once(&format!(
+                    "cannot move the reasons for dead letters: {error}"
+                ));
+                Ok(())
+            }
+            result => Ok(result?),
+        }
     }
 }
 

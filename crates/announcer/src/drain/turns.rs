@@ -6,10 +6,10 @@ use std::time::Instant;
 use super::error::DrainError;
 use super::keys::queue_of;
 use super::peers::WriteOutcome;
-use super::plan::{Key, MAX_LEASE_BATCH_LEN, Move, Origin};
+use super::plan::{MAX_LEASE_BATCH_LEN, Move, Origin};
 use super::source::Batch;
 use super::{Drain, Result};
-use crate::log::PROGRESS;
+use crate::log::{self, PROGRESS};
 
 const BATCHES_PER_TURN: usize = 16;
 
@@ -38,10 +38,7 @@ impl Drain {
             self.peers.refresh(&self.source.run_id);
             let finished = match moves[0].is_lease() {
                 true => self.move_leases(moves.make_contiguous(), &queue).await,
-                false => self
-                    .move_from_key(&moves[0].key, &moves[0].destination)
-                    .await
-                    .map(usize::from),
+                false => self.move_from_key(&moves[0]).await.map(usize::from),
             };
             match finished {
                 Ok(count) => drop(moves.drain(..count)),
@@ -80,16 +77,20 @@ impl Drain {
     }
 
     /// Moves a few batches from a staged key. Returns whether the key is now empty.
-    async fn move_from_key(&mut self, key: &Key, destination: &str) -> Result<bool> {
+    async fn move_from_key(&mut self, item: &Move) -> Result<bool> {
+        let Move {
+            key, destination, ..
+        } = item;
         let fill = self.fill();
         let mut batch = self
             .source
-            .read(key, 0, self.peers.batch_limits(fill))
+            .read(item, 0, self.peers.batch_limits(fill))
             .await?;
         for left in (0..BATCHES_PER_TURN).rev() {
             if batch.len() == 0 {
                 break;
             }
+            self.budget_reasons(&mut batch);
             // Read the next batch while writing this one.
             let limits = if left == 0 || self.must_stop() {
                 (0, 0)
@@ -98,7 +99,7 @@ impl Drain {
             };
             let (outcome, next) = tokio::join!(
                 self.peers.write(destination, &batch, fill),
-                self.source.read(key, batch.len(), limits),
+                self.source.read(item, batch.len(), limits),
             );
             if !self.record_outcome(outcome, destination, &batch)? {
                 break;
@@ -107,6 +108,19 @@ impl Drain {
             batch = next?;
         }
         Ok(batch.total == 0)
+    }
+
+    /// Drops a batch's reasons if they'd take up room that messages need.
+    fn budget_reasons(&mut self, batch: &mut Batch) {
+        if let Some(rest) = self.room_for_reasons.checked_sub(batch.reasons_cost()) {
+            self.room_for_reasons = rest;
+        } else {
+            log::warn_once("the targets have no room for some of the reasons for dead letters");
+            batch
+                .reasons
+                .iter_mut()
+                .for_each(|(_, reason)| *reason = None);
+        }
     }
 
     /// Updates the progress bar and returns `true` if the batch was written. Returns `false` if
