@@ -20,6 +20,7 @@ const { readEndpoint, readFlag } = require('../util/validate.js');
  *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean,
  *     json?: boolean, list?: { entries: Entry[], origin: string }, mustBeAnnounced?: Entry[],
  *     listens: boolean, download?: boolean, queues?: boolean, atLeastOnce?: boolean,
+ *     all?: boolean,
  * }} Settings
  */
 

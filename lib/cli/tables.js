@@ -2,9 +2,12 @@
 
 const { default: stringWidth } = require('string-width');
 
-const { list, printable, sentence, statusLine } = require('./format.js');
+const { reasonText } = require('./fleet/reasons.js');
+const { list, plural, printable, sentence, statusLine } = require('./format.js');
 
 /** @typedef {import('./fleet/types.js').Snapshot} Snapshot */
+/** @typedef {import('./fleet/reasons.js').Reason} Reason */
+/** @typedef {import('./fleet/types.js').DeadLetter & { reason?: Reason }} ExplainedLetter */
 
 const COLUMN_GAP = 2;
 const MAX_PROCESSES = 20;
@@ -59,7 +62,8 @@ function queueTable(/** @type {Snapshot} */ { queues }, width = Infinity) {
     return draw(rows, width);
 }
 
-function deadLetterTable(/** @type {import('./fleet/types.js').DeadLetter[]} */ letters) {
+/** Renders a row for each dead letter, with any reason below it. */
+function deadLetterTable(/** @type {ExplainedLetter[]} */ letters) {
     const text = (/** @type {unknown} */ value) =>
         typeof value === 'string' ? value.slice(0, 80) : '-';
     const rows = letters.map(letter => ({
@@ -69,6 +73,30 @@ function deadLetterTable(/** @type {import('./fleet/types.js').DeadLetter[]} */ 
         METHOD: text(letter.message?.method),
         BYTES: letter.bytes,
         BROKER: letter.broker,
+    }));
+    return draw(rows, Infinity).flatMap((line, at) => {
+        const reason = letters[at - 1]?.reason;
+
+        return reason ? [line, `  ${reasonLine(reason)}`] : [line];
+    });
+}
+
+function reasonLine(/** @type {Reason} */ reason) {
+    const { attempts, process, time } = reason;
+    const details = [
+        attempts && plural(attempts, 'attempt'),
+        time && new Date(time).toISOString().replace(/\.\d+/, ''),
+        process?.slice(0, 100),
+    ].filter(Boolean);
+
+    return reasonText(reason) + (details.length > 0 ? ` [${details.join(', ')}]` : '');
+}
+
+function errorTable(/** @type {{ queue: string, error: string, count: number }[]} */ errors) {
+    const rows = errors.map(group => ({
+        QUEUE: group.queue,
+        COUNT: group.count,
+        REASON: group.error,
     }));
     return draw(rows, Infinity);
 }
@@ -128,4 +156,12 @@ function draw(rows, width) {
     return lines.map(line => line.trimEnd());
 }
 
-module.exports = { brokerTable, deadLetterTable, noteLines, problemLines, queueTable, reachTable };
+module.exports = {
+    brokerTable,
+    deadLetterTable,
+    errorTable,
+    noteLines,
+    problemLines,
+    queueTable,
+    reachTable,
+};

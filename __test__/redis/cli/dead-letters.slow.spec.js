@@ -102,7 +102,10 @@ scenario(
         keep({ close: () => redis.disconnect() });
         await bury(a, packets);
         expect(await run(['dead-letters'])).toEqual(
-            exit(0, /\nQUEUE.*\nOrders +9999 (.*\n){100}Found 10000 .* Showing the first 100\./),
+            exit(
+                0,
+                /\nQUEUE.*\nOrders +9999 (.*\n){100}\n(.*\n){3}Found 10000 .* Showing the first 100\./,
+            ),
         );
         const killed = start(['requeue', 'Orders']);
         await redis.blmove(QUEUE, QUEUE, 'RIGHT', 'RIGHT', 20);
@@ -122,6 +125,14 @@ scenario('lists and requeues small dead letters in pages', async ({ brokers: [a]
     expect(ids.toReversed()).toEqual([...Array(5000).keys()]);
     expect(await run(['requeue', 'Orders'])).toEqual(exit(0, /Requeued 5000 /));
     expect(await readInfo(a, 'total_reads_processed')).toBeLessThan(1000);
+});
+
+scenario('discards dead letters when Redis is full', async ({ brokers: [a], run }) => {
+    await bury(a, many(3));
+    await a.call('CONFIG', 'SET', 'maxmemory', '1');
+    expect(await run(['discard', 'Orders', '--id', '1'])).toEqual(exit(0, /Discarded 1 /));
+    expect(await run(['discard', 'Orders', '--all'])).toEqual(exit(0, /Discarded 2 /));
+    expect(await a.call('KEYS', '*')).toEqual([]);
 });
 
 scenario('lists dead letters without EVAL', async ({ brokers: [a], run }) => {
@@ -156,7 +167,7 @@ scenario('lists 100 MB of dead letters with a 64 MB heap', async ({ brokers: [a]
     await bury(a, many(70));
     await a.call('CONFIG', 'SET', 'client-output-buffer-limit', 'normal 16mb 0 0');
     expect(await run(['dead-letters'], { env })).toEqual(
-        exit(0, /(Orders +large .*\n){20}Found 90 /),
+        exit(0, /(Orders +large .*\n){20}\nQUEUE +COUNT.*\n.*\n\nFound 90 /),
     );
 });
 

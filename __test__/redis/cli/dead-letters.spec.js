@@ -1,10 +1,19 @@
 'use strict';
 
+const { hash } = require('node:crypto');
+
 const { push, simulate } = require('../../support/simulated-fleet/index.js');
 
 const DEAD = 'imq:Q:dead-letters';
 const letter = id => JSON.stringify({ id, from: 'Shop', message: { method: 'pay' } });
 const bury = (ids, key = DEAD) => ['LPUSH', key, ...[...ids].map(letter)];
+const REASONS = `${DEAD}:reasons`;
+const thrown = message => ({ cause: 'error', error: { message, name: 'Error', stack: 'at pay' } });
+const explain = (ids, reason = thrown('no')) => [
+    'HSET',
+    REASONS,
+    ...[...ids].flatMap(id => [hash('sha1', letter(id)), JSON.stringify(reason)]),
+];
 const oldestFirst = async (broker, key) =>
     (await broker.call('LRANGE', key, 0, -1))
         .map(text => JSON.parse(text).id)
@@ -103,6 +112,148 @@ it('requeues one dead letter by ID, or all of them in order', async () => {
     expect(await lists()).toEqual(['wyxz', '', 'o', '']);
 });
 
+describe('reasons', () => {
+    const details = { attempts: 5, process: 'pid:7:host:api', time: Date.UTC(2030, 0) };
+
+    it('appear below their dead letters, and in full in JSON', async () => {
+        const reason = { ...thrown('mail is down'), ...details };
+        const fleet = await simulate({
+            data: [bury('xyz'), explain('z', reason), explain('x', { cause: 'crash' })],
+        });
+
+        expect((await fleet.run('dead-letters')).lines).toEqual([
+            'QUEUE  ID  SENDER  METHOD  BYTES  BROKER',
+            'Q      z   Shop    pay     51     a:1',
+            '  Error: mail is down [5 attempts, 2030-01-01T00:00:00Z, pid:7:host:api]',
+            'Q      y   Shop    pay     51     a:1',
+            'Q      x   Shop    pay     51     a:1',
+            '  The process crashed',
+            'Found 3 dead letters on 1 broker.',
+        ]);
+        expect((await fleet.json('dead-letters')).deadLetters.map(it => it.reason)).toEqual([
+            reason,
+            undefined,
+            { cause: 'crash' },
+        ]);
+    });
+
+    it('are grouped across brokers and past --limit, without those of removed letters', async () => {
+        const ids = Array.from({ length: 250 }, (_, id) => String(id));
+        const fleet = await simulate(
+            { data: [bury(ids), explain(ids, thrown('no user 1')), explain('g', thrown('gone'))] },
+            { data: [bury('xy'), explain('x', thrown('no user 2')), explain('y')] },
+            { data: [bury('pq')] },
+        );
+
+        expect((await fleet.run('dead-letters --limit 1')).lines.slice(3)).toEqual([
+            '',
+            'QUEUE  COUNT  REASON',
+            'Q      251    Error: no user *',
+            'Q      2      No reason was stored',
+            'Q      1      Error: no',
+            '',
+            expect.stringContaining('Found 254 '),
+        ]);
+        expect((await fleet.json('dead-letters --limit 1')).errors[0]).toEqual({
+            count: 251,
+            error: 'Error: no user *',
+            queue: 'Q',
+        });
+    });
+
+    it('are only grouped into ten errors per queue', async () => {
+        const ids = [...'abcdefghijkl'];
+        const fleet = await simulate({
+            data: [bury(ids), ...ids.map(id => explain(id, thrown(id)))],
+        });
+
+        expect((await fleet.run('dead-letters')).stdout).toMatch(/Error: j\nAnd 2 more/);
+    });
+
+    it("can't control the terminal, flood it or break the command", async () => {
+        const hostile = `\x1b[2J\x9b\u202e\n${'x'.repeat(10_000)}`;
+        const fleet = await simulate({
+            data: [
+                bury('wxyz'),
+                explain('w', { ...thrown(hostile), cause: hostile, process: hostile }),
+                explain('x', { attempts: {}, cause: 'error', error: 7, time: 1e300 }),
+                explain('y', [null]),
+                ['HSET', REASONS, hash('sha1', letter('z')), '{'],
+            ],
+        });
+        const { code, stdout } = await fleet.run('dead-letters');
+
+        expect([code, stdout.length < 1000]).toEqual([0, true]);
+        expect(stdout).not.toMatch(/[\x1b\x9b\u202e]/);
+    });
+
+    it.each(['dead-letters Q', 'requeue Q', 'discard Q --id x', 'discard Q --all'])(
+        'don\'t stop "%s" if their key is a queue',
+        async line => {
+            const fleet = await simulate({ data: [bury('x'), push(1, REASONS)] });
+
+            expect(await fleet.run(line)).toMatchObject({
+                code: 0,
+                stdout: expect.stringMatching(/(ed|Found) 1 /),
+            });
+            expect(await fleet.brokers[0].call('LLEN', REASONS)).toBe(1);
+        },
+    );
+
+    it.each(['requeue Q', 'discard Q --all'])('go away with "%s", or its --id', async line => {
+        const fleet = await simulate({ data: [bury('xyz'), explain('xyz')] });
+        const count = () => fleet.brokers[0].call('HLEN', REASONS);
+
+        await fleet.run(`${line.replace(' --all', '')} --id y`);
+        expect(await count()).toBe(2);
+        await fleet.run(line);
+        expect(await count()).toBe(0);
+    });
+});
+
+describe('discard', () => {
+    it('deletes one dead letter by ID, or all of one queue', async () => {
+        const other = 'imq:Mail:dead-letters';
+        const fleet = await simulate(
+            { data: [bury('w', 'imq:Q'), bury('xyz')] },
+            { data: [bury('o'), bury('y', other)] },
+        );
+        const [a, b] = fleet.brokers;
+
+        expect(await fleet.json('discard Q --id y')).toMatchObject({ discarded: 1, exit: 0 });
+        expect(await oldestFirst(a, DEAD)).toBe('xz');
+        expect(await fleet.json('discard Q --all')).toMatchObject({ discarded: 3, exit: 0 });
+        expect([await a.call('KEYS', '*'), await b.call('KEYS', '*')]).toEqual([
+            ['imq:Q'],
+            [other],
+        ]);
+        expect(await oldestFirst(a, 'imq:Q')).toBe('w');
+    });
+
+    it('keeps a dead letter that arrives after it has counted them, and its reason', async () => {
+        const fleet = await simulate({
+            data: [bury('xyz'), explain('z')],
+            replies: { LLEN: () => 2 },
+        });
+
+        expect(await fleet.json('discard Q --all')).toMatchObject({ discarded: 2, exit: 0 });
+        delete fleet.brokers[0].replies.LLEN;
+        expect((await fleet.json('dead-letters Q')).deadLetters).toMatchObject([
+            { id: 'z', reason: thrown('no') },
+        ]);
+    });
+
+    it.each(['discard Q', 'discard Q --all --id x'])('rejects "%s"', async line => {
+        const fleet = await simulate({ data: [bury('x')] });
+
+        expect(await fleet.run(line)).toMatchObject({
+            code: 2,
+            stderr: 'error: discard needs either --id or --all\n',
+        });
+        expect(await oldestFirst(fleet.brokers[0], DEAD)).toBe('x');
+    });
+});
+
 it.each([
     ['dead-letters', 0, 'Found 0 dead letters', { data: [] }],
     ['dead-letters Q --limit 1', 0, 'Showing the first 1.', {}],
@@ -110,6 +261,10 @@ it.each([
     ['dead-letters Typo', 1, '✗ No queue has that name', {}],
     ['requeue Typo --id z', 1, '✗ No queue has that name', {}],
     ['requeue Q --id z --wait 1', 1, '✗ Q has no dead letter that matches --id', {}],
+    ['discard Typo --all', 1, '✗ No queue has that name', {}],
+    ['discard Q --id z', 1, '✗ Q has no dead letter that matches --id', {}],
+    ['discard Q --all', 0, 'Discarded 0 messages on 1 broker.', { data: [push(1)] }],
+    ['discard Q --all', 0, 'Discarded 2 messages', { replies: { LLEN: () => 3 } }],
     ['requeue Q', 0, 'Requeued 0 messages on 1 broker.', { data: [push(1)] }],
     // Someone else took a letter after we counted them.
     ['requeue Q', 0, 'Requeued 2 messages', { replies: { LLEN: () => 3 } }],

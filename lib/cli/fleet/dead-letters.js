@@ -1,14 +1,16 @@
 'use strict';
 
-// Reads and requeues dead letters. They're stored as unmodified packets in a list, with the newest
-// on the left.
+// Reads, requeues and discards dead letters. They're stored as unmodified packets in a list, with
+// the newest on the left. A reason must never keep its dead letter from being removed, so the
+// scripts don't declare that key, and ignore its errors.
 
 const { decode } = require('../../queue/packet.js');
 const { distinct } = require('./broker.js');
 const { Connection, LUA_CALL } = require('./connection.js');
-const { DEAD_SUFFIX } = require('./keys.js');
+const { DEAD_SUFFIX, REASONS_SUFFIX } = require('./keys.js');
 const { Observer } = require('./observer.js');
 const { error } = require('./problems.js');
+const { ifRejected, readReasons } = require('./reasons.js');
 
 /**
  * How deeply a dead letter can be nested before we show it as undecodable. `JSON.parse` takes any
@@ -32,29 +34,46 @@ end
 return page`;
 
 /**
- * Requeues up to ARGV[1] dead letters: the one in ARGV[2], or the oldest by default. Returns how
- * many it found.
+ * Removes up to ARGV[2] dead letters: the one in ARGV[3], or the oldest by default. They go to the
+ * queue in KEYS[3], if there is one. ARGV[1] has their reasons. Returns how many it found.
  */
-const REQUEUE = `${LUA_CALL}
-local dead, queue, missing = unpack(KEYS)
+const REMOVE = `${LUA_CALL}
+local dead, missing, queue = unpack(KEYS)
 local moved, room = 0, ${PAGE_BYTES}
-while moved < tonumber(ARGV[1]) and room > 0 do
-  local letter = ARGV[2] or call('LINDEX', dead, -1)
+while moved < tonumber(ARGV[2]) and room > 0 do
+  local letter = ARGV[3] or call('LINDEX', dead, -1)
   if not letter or not call('LPOS', dead, letter, 'RANK', -1) then
     break
   end
-  -- This no-op write lets the rest of the script run even if Redis is full.
-  call('LREM', missing, 0, '')
-  -- Push before removing, since the push can fail and Redis doesn't roll back.
-  call('LPUSH', queue, letter)
+  if queue then
+    -- This no-op write lets the rest of the script run even if Redis is full.
+    call('LREM', missing, 0, '')
+    -- Push before removing, since the push can fail and Redis doesn't roll back.
+    call('LPUSH', queue, letter)
+  end
   moved, room = moved + call('LREM', dead, -1, letter), room - #letter
+  redis.pcall('HDEL', ARGV[1], redis.sha1hex(letter))
 end
 return moved`;
+
+/**
+ * Deletes the oldest ARGV[2] dead letters, and returns how many it found. It takes a single step, so
+ * that another consumer of the list can't bring newer ones into range. If any are left, a service
+ * has just added them, and its sweep deletes the others' reasons from ARGV[1].
+ */
+const DISCARD_OLDEST = `${LUA_CALL}
+local length = call('LLEN', KEYS[1])
+local count = math.min(length, ARGV[2])
+call('LTRIM', KEYS[1], 0, -count - 1)
+if count == length and redis.pcall('TYPE', ARGV[1]).ok == 'hash' then
+  redis.pcall('UNLINK', ARGV[1])
+end
+return count`;
 
 /** One queue's dead letters on one broker. Any that arrive after `length` was read are ignored. */
 class DeadLetterList {
     #connection;
-    #keys;
+    #key;
 
     /**
      * @param {Connection} connection
@@ -63,59 +82,104 @@ class DeadLetterList {
      */
     constructor(connection, key, length) {
         this.#connection = connection;
-        this.#keys = [key + DEAD_SUFFIX, key, `${key}${DEAD_SUFFIX}:missing`];
+        this.#key = key;
         this.length = length;
     }
 
-    /**
-     * Yields the dead letters, newest first. We index from the right, so pushing a new one doesn't
-     * shift the rest. Each can be megabytes in size, so without scripts, we read one at a time.
-     *
-     * @returns {AsyncGenerator<Buffer>}
-     */
+    async hasReasons() {
+        const count = () => this.#connection.execute('HLEN', this.#key + REASONS_SUFFIX);
+
+        return this.length > 0 && (await count().catch(ifRejected(0))) > 0;
+    }
+
+    /** Yields the dead letters with their reasons, newest first. */
     async *read() {
-        const [connection, [key]] = [this.#connection, this.#keys];
-        let allowsScripts = true;
+        for await (const page of this.#pages()) {
+            const reasons = await readReasons(this.#connection, this.#key, page);
 
-        for (let index = -this.length; index < 0;) {
-            /** @type {Buffer[] | undefined} */
-            const page = allowsScripts
-                ? await connection
-                      .buffers('EVAL', READ, 1, key, index)
-                      .catch(fault => (fault.isReply ? undefined : Promise.reject(fault)))
-                : undefined;
-
-            allowsScripts = page !== undefined;
-            yield* page ?? (await connection.buffers('LRANGE', key, index, index));
-            index += page?.length || 1;
+            yield* page.map((packet, at) => ({ packet, reason: reasons[at] }));
         }
     }
 
     /** Requeues all dead letters, or just those with this ID. Yields the number moved per step. */
     async *requeue(/** @type {string | undefined} */ id) {
-        if (id === undefined) {
-            for (let rest = this.length, moved = 1; rest > 0 && moved > 0; rest -= moved) {
-                moved = await this.#move(Math.min(rest, PAGE_LETTERS));
-                yield moved;
-            }
+        if (id !== undefined) {
+            yield* this.#removeById(id, [this.#key]);
             return;
         }
-        const matches = [];
-
-        // Find them all first, since removing one can shift an identical copy.
-        for await (const letter of this.read()) {
-            if (idOf(letter) === id) {
-                matches.push(letter);
-            }
-        }
-        for (const letter of matches) {
-            yield await this.#move(1, letter);
+        for (let rest = this.length, moved = 1; rest > 0 && moved > 0; rest -= moved) {
+            moved = await this.#remove([this.#key], Math.min(rest, PAGE_LETTERS));
+            yield moved;
         }
     }
 
-    /** @returns {Promise<number>} */
-    #move(/** @type {number} */ count, /** @type {Buffer[]} */ ...letter) {
-        return this.#connection.execute('EVAL', REQUEUE, 3, ...this.#keys, count, ...letter);
+    /** Like `requeue`, but deletes them. @returns {AsyncGenerator<number>} */
+    async *discard(/** @type {string | undefined} */ id) {
+        const [dead, reasons] = [this.#key + DEAD_SUFFIX, this.#key + REASONS_SUFFIX];
+
+        if (id !== undefined) {
+            yield* this.#removeById(id, []);
+        } else {
+            yield await this.#connection.execute(
+                'EVAL',
+                DISCARD_OLDEST,
+                1,
+                dead,
+                reasons,
+                this.length,
+            );
+        }
+    }
+
+    /**
+     * We index from the right, so pushing a new dead letter doesn't shift the rest. Each can be
+     * megabytes in size, so without scripts, we read one at a time.
+     *
+     * @returns {AsyncGenerator<Buffer[]>}
+     */
+    async *#pages() {
+        const [{ buffers }, key] = [this.#connection, this.#key + DEAD_SUFFIX];
+        let allowsScripts = true;
+
+        for (let index = -this.length; index < 0;) {
+            /** @type {Buffer[] | undefined} */
+            let page = allowsScripts
+                ? await buffers('EVAL', READ, 1, key, index).catch(ifRejected(undefined))
+                : undefined;
+
+            allowsScripts = page !== undefined;
+            page ??= /** @type {Buffer[]} */ (await buffers('LRANGE', key, index, index));
+            if (page.length > 0) {
+                yield page;
+            }
+            index += page.length || 1;
+        }
+    }
+
+    async *#removeById(/** @type {string} */ id, /** @type {string[]} */ destination) {
+        const matches = [];
+
+        // Find them all first, since removing one can shift an identical copy.
+        for await (const page of this.#pages()) {
+            matches.push(...page.filter(letter => idOf(letter) === id));
+        }
+        for (const letter of matches) {
+            yield await this.#remove(destination, 1, letter);
+        }
+    }
+
+    /**
+     * @param {string[]} destination - the queue's key, or nothing to delete them
+     * @param {number} count
+     * @param {Buffer[]} letter
+     * @returns {Promise<number>}
+     */
+    #remove(destination, count, ...letter) {
+        const dead = this.#key + DEAD_SUFFIX;
+        const keys = [dead, `${dead}:missing`, ...destination];
+        const args = [this.#key + REASONS_SUFFIX, count, ...letter];
+
+        return this.#connection.execute('EVAL', REMOVE, keys.length, ...keys, ...args);
     }
 }
 
