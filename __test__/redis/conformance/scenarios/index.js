@@ -23,6 +23,7 @@ exports.SCENARIOS = {
     ...require('./leases.js'),
     ...require('./in-flight-calls.js'),
     ...require('./dead-letters.js'),
+    ...require('./stored-data.js'),
     ...require('./failing-handlers.js'),
     ...require('./stuck-handlers.js'),
     ...require('./limits.js'),
