@@ -121,6 +121,16 @@ describe('a lost broker', () => {
     });
 });
 
+it.concurrent('counts a draining broker more often than the rest of a large fleet', async () => {
+    const queues = repeat(400, '"lpush", "imq:" .. i, ""');
+    const fleet = await simulate({ data: [DRAINING, queues] }, ...times(9, () => ({})));
+    const counts = index => fleet.brokers[index].calls('SMEMBERS').length;
+
+    await fleet.serve();
+    await fleet.after(3);
+    expect(counts(0)).toBeGreaterThan(counts(1));
+});
+
 describe('a restart', () => {
     const HAD = 'It had 5 messages when last seen';
     const UNSURE = `${HAD}, and has 0 now. The rest were either consumed or not saved`;

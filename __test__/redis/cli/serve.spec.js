@@ -201,14 +201,14 @@ describe('/queues.json', () => {
     });
 });
 
-it('shows the ten latest changes, newest first, and the last 300 samples', async () => {
+it('shows the 100 latest changes, newest first, and the last 300 samples', async () => {
     const fleet = await serve();
 
     await fleet.after(300);
-    [...'abcdefghijkl'].forEach(host => fleet.announce({ host }));
+    times(102, id => fleet.announce({ host: `x${id}` }));
     const { changes, charts } = await fleet.after(1);
 
-    expect(changes.map(({ address }) => address[0])).toEqual([...'lkjihgfedc']);
+    expect(changes.map(({ address }) => address)).toEqual(times(100, id => `x${101 - id}:1`));
     expect(charts.rate.times).toHaveLength(300);
 });
 

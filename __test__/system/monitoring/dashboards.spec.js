@@ -109,7 +109,7 @@ needs('chromium')(
             const overflows = await page
                 .locator('section.wide, .rows')
                 .evaluateAll(all => all.map(it => it.scrollWidth - it.clientWidth));
-            expect(overflows).toEqual([0, 0, 0, 0, 0]);
+            expect(overflows).toEqual([0, 0, 0, 0, 0, 0]);
         }
         expect(
             (await get('/fleet.json')).charts.waiting.series.map(it => it.values.at(-1)),

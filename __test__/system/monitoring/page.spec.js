@@ -78,12 +78,14 @@ skipIf(noProgram('chromium'), describe)('the page', () => {
                 ? route.fulfill({ json: { ...EMPTY, ...fleet }, status: fleet.status })
                 : route.abort(),
         );
+        await page.clock.install();
         await page.goto(url);
         await page.locator('#state span').waitFor();
     }
 
     async function update(data, text) {
         fleet = data;
+        await page.clock.fastForward(1000);
         await page.getByText(text).first().waitFor();
     }
 
@@ -291,12 +293,14 @@ skipIf(noProgram('chromium'), describe)('the page', () => {
             const row = index => page.locator('#queues tbody tr').nth(index);
             const scrolled = () => page.locator('#queues').evaluate(it => it.parentNode.scrollTop);
 
-            await open(LARGE, size);
+            const data = { ...LARGE, queues: LARGE.queues.slice(0, 200) };
+
+            await open(data, size);
             await row(99).scrollIntoViewIfNeeded();
             await page.locator('#queues').getByRole('button', { name: 'Delayed' }).click();
             expect(await scrolled()).toBe(0);
             await page.getByRole('button', { name: 'Show all' }).press('Enter');
-            await update({ ...LARGE, problems: LARGE.problems.slice(1) }, '99 errors');
+            await update({ ...data, problems: data.problems.slice(1) }, '99 errors');
             await expectInView(row(100));
             expect(await row(100).evaluate(it => it.matches(':focus'))).toBe(true);
             await page.getByRole('searchbox').fill('q');

@@ -228,9 +228,12 @@ function* queueSymptoms(key, name, { brokers, hasLasted, isPartial, reach }) {
                   ...error('noConsumer', `has ${atLeast}${messages} but no consumer`, name),
                   forMs: CONFIRM_MS,
               };
-    } else if (all.length === 0 && up.length > 0 && !(isReplyQueue(key) && sum('dead') > 0)) {
-        // A client that has exited can leave dead letters, and isn't expected back.
+    } else if (all.length === 0 && up.length > 0 && sum('dead') === 0) {
         yield { ...warning('noConsumer', 'has no consumer', name), forMs: CONFIRM_MS };
+    } else if (all.length === 0 && up.length > 0 && !isReplyQueue(key)) {
+        // Its dead letters are a warning already, so commands needn't wait to confirm this one. A
+        // client that has exited can leave dead letters too, but isn't expected back.
+        yield warning('noConsumer', 'has no consumer', name);
     }
     const partlyRead = missed.filter(part => !unread.includes(part));
 

@@ -1,6 +1,6 @@
 'use strict';
 
-const { advise } = require('../../../../lib/cli/commands/doctor/advice.js');
+const { advise, withAdvice } = require('../../../../lib/cli/commands/doctor/advice.js');
 
 /** Expects each of two pieces of advice to contain its own phrase, and not the other's. */
 function expectOwnPhrases(texts, phrases) {
@@ -85,9 +85,12 @@ it.each(['refused', 'timeout'])('for %s, only suspects the address if it was ann
 });
 
 it('repeats a custom port in the commands that it suggests', () => {
-    expect(advise('notAnnounced', { name: 'blue', port: 1234 }, 'a:1')).toContain(
-        'announce a:1 --port 1234 --name blue"',
-    );
+    const problems = ['a:1', '[::1]:1'].map(subject => ({ code: 'notAnnounced', subject }));
+
+    expect(withAdvice(problems, { name: 'blue', port: 1234 })).toMatchObject([
+        { fix: expect.stringContaining('announce a:1 --port 1234 --name blue"') },
+        { fix: expect.stringContaining("announce '[::1]:1' --port") },
+    ]);
     expect(advise('otherName', { name: 'blue', port: 63_000 })).toContain('cluster brokers"');
 });
 

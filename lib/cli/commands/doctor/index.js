@@ -18,9 +18,7 @@ exports.run = async (/** @type {Settings} */ settings) => {
     const facts = await collectFacts(settings);
     const reach = settings.queues ? facts.observer.fleet.reach.view() : [];
     const results = await runChecks(facts);
-    const findings = errorsFirst(results.flatMap(result => result.findings)).map(problem =>
-        withAdvice(problem, settings),
-    );
+    const findings = withAdvice(errorsFirst(results.flatMap(result => result.findings)), settings);
     const skipped = results.flatMap(({ check, ...result }) =>
         result.skipped.map(reason => ({ check, reason })),
     );
@@ -97,7 +95,7 @@ function print({ check, findings, passed }, settings) {
         const [first, ...others] = errorsFirst(
             findings.filter(finding => kindOf(finding) === kind),
         );
-        const { code, commands = [], fix } = withAdvice(first, settings);
+        const [{ code, commands = [], fix }] = withAdvice([first], settings);
         const also =
             others.length > 0
                 ? `. Also: ${list(others.map(finding => String(finding.subject)))}`

@@ -23,7 +23,8 @@ const { WorkCounter } = require('./work.js');
 /** @typedef {import('../../../util/bounded-server.js').Reply} Reply */
 /** @typedef {Record<string, (query: URLSearchParams) => Reply | Promise<Reply>>} Routes */
 
-const MAX_CHANGES = 10;
+/** A restart takes several, and the one about its lost messages must outlast the others' restarts. */
+const MAX_CHANGES = 100;
 const SCRIPTS = [
     'page.mjs',
     'banner.mjs',
@@ -154,7 +155,7 @@ function createRoutes(/** @type {Observer} */ observer, /** @type {Settings} */ 
         '/uplot.js': file('uplot/dist/uPlot.iife.min.js', 'javascript'),
         '/fleet.json': cached(observer, () => {
             const { snapshot } = observer;
-            const problems = snapshot.problems.map(problem => withAdvice(problem, settings));
+            const problems = withAdvice(snapshot.problems, settings);
 
             return json({ ...snapshot, problems, changes, charts });
         }),
