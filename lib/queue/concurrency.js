@@ -11,13 +11,18 @@ const { after } = require('../util/time.js');
 /** How long after its first queue a process has usually created the rest. */
 const UNUSED_AFTER_MS = 5000;
 
+const EXPECTED = 'an integer, or a plain object such as { Mail: 10 }';
+
 const checkLimit = validate.integer(1, 1_000_000);
 
 /** @type {import('../util/validate.js').Check} */
 function checkConcurrency(value, label) {
-    if (!validate.isObject(value)) {
+    if (typeof value === 'number') {
         checkLimit(value, label);
         return;
+    }
+    if (!validate.isObject(value)) {
+        throw new TypeError(validate.mismatch(label, EXPECTED, value));
     }
     for (const [queue, limit] of Object.entries(value)) {
         if (limit !== undefined) {

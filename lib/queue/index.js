@@ -41,6 +41,14 @@ const FLUSH_POLL_MS = 100;
 let lastId = 0;
 
 /**
+ * The IDs of the queues that have been started and not destroyed, whatever their manager. With core,
+ * these would keep the connection open that the process's queues share.
+ *
+ * @type {Set<number>}
+ */
+const openQueues = new Set();
+
+/**
  * Implements the public methods of a core queue on top of our transport. placeholder.js swaps
  * them in, and docs/compatibility.md lists the differences.
  *
@@ -182,6 +190,7 @@ class Queue {
      */
     async destroy() {
         this.#setState('destroyed');
+        openQueues.delete(this.#id);
         this.updateReader();
         this.closeSubscriber();
         const closed = this.#handle.close(this.#closing, destroyTimeoutMs());
@@ -497,6 +506,7 @@ class Queue {
         const transport = this.#open();
 
         this.#setState('started');
+        openQueues.add(this.#id);
         this.updateReader();
         return transport;
     }
@@ -533,7 +543,8 @@ class Queue {
         const receiver = new Reader(++lastId, transport, {
             hasConcurrencyLimit: settings.concurrency !== undefined,
             hasLeases: settings.leaseTtl !== undefined,
-            hasStartedQueue: () => this.#pool.startedQueues.size > 0,
+            handlerTimeout: settings.handlerTimeout,
+            hasOpenQueue: () => openQueues.size > 0,
             imq: this.#imq,
             isAtLeastOnce: managerSettings.atLeastOnce,
             isAwaited: awaitedResults(

@@ -14,6 +14,7 @@ const MAX_TIMED_OUT = 10_000;
  * @typedef {object} RunningMessage
  * @property {number} id - the transport's ID for the message and its lease
  * @property {Transport} transport - the transport that read it
+ * @property {number} timesOutAt - when its handlers exceed `handlerTimeout`
  * @property {string} key - its queue's Redis key
  * @property {string} from - the sending queue's name
  * @property {string} method - a call's method as it arrived, since a handler can change the

@@ -7,6 +7,7 @@
 
 const validate = require('../util/validate.js');
 const { errorDetails } = require('../util/error-text.js');
+const { now } = require('../util/time.js');
 
 /** @import { RunningMessage } from './running-messages.js' */
 
@@ -15,6 +16,7 @@ const checkHandler = validate.primitive('function', 'a function', () => true);
 const NOT_RETRIED =
     'a handler failed, and withRetries() cannot retry its job. Pass what it returns ' +
     'straight to onPop(), on a queue that uses this manager';
+const TOO_LATE = 'the handler returned its delay after handlerTimeout, so it counts as failed';
 
 /**
  * The job whose listeners are being called. @imqueue/job calls its handler before it awaits
@@ -44,10 +46,14 @@ function withRetries(handler, logger) {
         try {
             const delay = await handler.apply(this, args);
 
-            // A job that timed out is being retried, so that run will reschedule it.
-            return job?.isReleased ? undefined : delay;
+            // The transport retries a job that timed out, so a new copy would double it.
+            if (job && typeof delay === 'number' && delay >= 0 && hasTimedOut(job)) {
+                throw new Error(TOO_LATE);
+            }
+            return delay;
         } catch (error) {
-            if (!job) {
+            // An outer wrapper may have let the job finish without waiting for us.
+            if (!job || (job.isReleased && !hasTimedOut(job))) {
                 logger.report(
                     'error',
                     'handlerFailed',
@@ -63,6 +69,11 @@ function withRetries(handler, logger) {
             return undefined;
         }
     };
+}
+
+/** Goes by the clock, since a handler that blocks finishes before the transport can tell us. */
+function hasTimedOut(/** @type {RunningMessage} */ job) {
+    return now() >= job.timesOutAt;
 }
 
 /** Whether `body` is how @imqueue/job wraps `data`, and its `ttl` has run out. */

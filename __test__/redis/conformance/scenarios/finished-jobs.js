@@ -42,6 +42,47 @@ exports["finished jobs: those that outlive their worker's destroy() aren't reque
     },
 };
 
+/** Other queues in the worker's process, and whether its last job is then acknowledged. */
+const NEIGHBORS = {
+    'a stopped queue': ['await queue.start(); await queue.stop();', true],
+    "another manager's queue": [
+        `const clusterManagers = [new manager.constructor({ passive: true })];
+        await new core.ClusteredRedisQueue('Other', { ...options, clusterManagers }).start();`,
+        true,
+    ],
+    'a destroyed queue': ['await queue.start(); await queue.destroy();', false],
+    'a queue that only subscribes': ["await queue.subscribe('News', () => {});", false],
+};
+
+for (const [name, [setUp, isDone]] of Object.entries(NEIGHBORS)) {
+    exports[
+        `finished jobs: one that outlives destroy() beside ${name} ${isDone ? 'is done' : 'is kept'}`
+    ] = {
+        brokers: 1,
+        control: false,
+        async run(world, broker) {
+            await pushJobs(world, broker, 1);
+            const program = startProgram(
+                world,
+                `${WITH_JOB}
+                ${setUp}
+                const jobWorker = worker();
+                await jobWorker.onPop(async () => { await jobWorker.destroy(); say('finished'); }).start();`,
+                { name: 'Other' },
+            );
+
+            await program.said('finished');
+            await world.expectEqual('no lease is left', () => keys(world, '*:worker:*'), []);
+            world.checkEqual(
+                'jobs left',
+                await broker.call('LLEN', 'imq-job:Work'),
+                isDone ? 0 : 1,
+            );
+            world.receive({ number: 1 });
+        },
+    };
+}
+
 exports["finished jobs: those that fail after a SIGTERM hook's destroy() are kept"] = {
     brokers: 1,
     async run(world, broker) {

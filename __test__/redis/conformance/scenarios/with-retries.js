@@ -3,7 +3,7 @@
 // `manager.withRetries()` around an @imqueue/job handler.
 
 const { keys, onAll, scenario } = require('./helpers.js');
-const { WITH_JOB, startProgram } = require('./program-helpers.js');
+const { WITH_JOB, pushJobs, startProgram } = require('./program-helpers.js');
 
 /** How each job is pushed, what its runs do (the last one repeats), and how it ends. */
 const JOBS = {
@@ -67,3 +67,50 @@ exports['withRetries: a job is retried, rescheduled, dropped or dead-lettered'] 
         world.receive(world.message());
     },
 );
+
+const SLOW_RUNS = {
+    waits: 'await sleep(700)',
+    blocks: 'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 700)',
+};
+
+for (const [name, beSlow] of Object.entries(SLOW_RUNS)) {
+    exports[`withRetries: a recurring job that ${name} past handlerTimeout keeps one chain`] =
+        scenario(
+            async (world, broker) => {
+                const program = startProgram(
+                    world,
+                    `${WITH_JOB}
+                    let runs = 0;
+                    await worker().onPop(manager.withRetries(async () => {
+                        if (++runs <= 2) ${beSlow};
+                        say('ended');
+                        return 600_000;
+                    })).start();`,
+                    {
+                        manager: { atLeastOnce: true, handlerTimeout: 200, retryDelays: [0, 0] },
+                        name: null,
+                    },
+                );
+                const state = async () => ({
+                    runs: program.words.length,
+                    leases: (await keys(world, '*:worker:*')).length,
+                    scheduled: await broker.call('ZCARD', 'imq-job:Work:delayed'),
+                });
+
+                await pushJobs(world, broker, 1);
+                await world.expectEqual(
+                    'only the third run reschedules it',
+                    state,
+                    { runs: 3, leases: 0, scheduled: 1 },
+                    20_000,
+                );
+                world.checkEqual(
+                    'nothing else is waiting',
+                    await broker.call('LLEN', 'imq-job:Work'),
+                    0,
+                );
+                world.receive({ number: 1 });
+            },
+            { brokers: 1 },
+        );
+}

@@ -240,19 +240,18 @@ describe('handlers', () => {
     it.each([
         ['is done with safeDelivery', {}, 'finished'],
         ['runs again if it failed', { fails: true }, 'finishedAfterDestroy'],
-        ['runs again if its queue was the last', { isLast: true }, 'finishedAfterDestroy'],
         ['runs again with atLeastOnce', { atLeastOnce: true }, 'finishedAfterDestroy'],
         ['runs again if it is a call', { isCall: true }, 'finishedAfterDestroy'],
     ])(
         'have a message that finishes after destroy() and %s',
-        async (_, { atLeastOnce, fails, isCall, isLast }, outcome) => {
+        async (_, { atLeastOnce, fails, isCall }, outcome) => {
             const { createQueue, handler, native, queue } = await startQueue(SAFE, { atLeastOnce });
             const finish = keepRunning(handler);
-            const other = await createQueue({ name: 'Other' }).start();
 
+            await createQueue({ name: 'Other' }).start();
             queue.on('message', () => fails && Promise.reject(FAILURE));
             await native.deliver([aPacket(!isCall && { message: 'job' })]);
-            await Promise.all([queue.destroy(), isLast && other.destroy()]);
+            await queue.destroy();
             await finish();
             expect(native.outcomes).toMatchObject([{ outcome }]);
         },

@@ -3,10 +3,11 @@
 const { aPacket, advance, setUp, settle, startQueue, throwing } = require('./setup.js');
 
 const FAILURE = new Error('mail is down');
+const HANDLER_TIMEOUT_MS = 2000;
 
 /** Starts a queue whose listener hides errors, as @imqueue/job's does. */
 async function startWorker(wrap) {
-    const context = await startQueue({}, { atLeastOnce: true });
+    const context = await startQueue({}, { atLeastOnce: true, handlerTimeout: HANDLER_TIMEOUT_MS });
     const onPop = wrap(context.manager);
     const results = [];
 
@@ -95,28 +96,38 @@ describe('withRetries()', () => {
         expect(native.outcomes).toMatchObject([{ outcome: 'failed' }]);
     });
 
-    it('does not reschedule a job that timed out, since it is being retried', async () => {
+    it.each([
+        ['asks too late to be rescheduled, and is retried', 1000, 'failed'],
+        ['succeeds late, and is done', undefined, 'finished'],
+    ])('a job that timed out %s', async (_, delay, outcome) => {
         const run = Promise.withResolvers();
         const worker = await startWorker(manager => manager.withRetries(() => run.promise));
-        const [id] = await worker.deliver({ job: {} });
-
-        await worker.native.emit('onTimedOut', id);
-        run.resolve(1000);
-        await settle();
-        expect(worker.results).toEqual([undefined]);
-    });
-
-    it('says so and rethrows if it cannot tell which job failed', async () => {
-        const worker = await startWorker(manager => {
-            const wrapped = manager.withRetries(throwing(FAILURE));
-
-            return job => Promise.resolve(job).then(wrapped);
-        });
 
         await worker.deliver({ job: {} });
-        expect(worker.results).toEqual([FAILURE]);
+        await advance(HANDLER_TIMEOUT_MS);
+        run.resolve(delay);
+        await settle();
+        expect([worker.results, worker.outcomes()]).toEqual([[undefined], [outcome]]);
+    });
+
+    it.each([
+        ['is called after an await', wrapped => job => Promise.resolve(job).then(wrapped)],
+        ['is not awaited', wrapped => async job => void wrapped(job).catch(() => {})],
+    ])('says that it cannot retry a job if it %s', async (_, wrap) => {
+        const run = Promise.withResolvers();
+        const worker = await startWorker(manager => wrap(manager.withRetries(() => run.promise)));
+
+        await worker.deliver({ job: {} });
+        run.reject(FAILURE);
+        await settle();
         expect(worker.logged('error', 'handlerFailed')).toEqual([
             expect.stringMatching(/withRetries\(\) cannot retry .*mail is down/),
         ]);
+    });
+
+    it('rethrows outside of a queue', async () => {
+        const { manager } = setUp({ atLeastOnce: true });
+
+        await expect(manager.withRetries(throwing(FAILURE))()).rejects.toBe(FAILURE);
     });
 });
