@@ -7,7 +7,6 @@ const { list, plural, printable, sentence, statusLine } = require('./format.js')
 
 /** @typedef {import('./fleet/types.js').Snapshot} Snapshot */
 /** @typedef {import('./fleet/reasons.js').Reason} Reason */
-/** @typedef {import('./fleet/types.js').DeadLetter & { reason?: Reason }} ExplainedLetter */
 
 const COLUMN_GAP = 2;
 const MAX_PROCESSES = 20;
@@ -63,7 +62,7 @@ function queueTable(/** @type {Snapshot} */ { queues }, width = Infinity) {
 }
 
 /** Renders a row for each dead letter, with any reason below it. */
-function deadLetterTable(/** @type {ExplainedLetter[]} */ letters) {
+function deadLetterTable(/** @type {import('./fleet/types.js').DeadLetter[]} */ letters) {
     const text = (/** @type {unknown} */ value) =>
         typeof value === 'string' ? value.slice(0, 80) : '-';
     const rows = letters.map(letter => ({

@@ -18,7 +18,7 @@ const NO_REASON = 'No reason was stored';
 /** Prints dead letters. Resolves with 1 if the queue is unknown or the result may be incomplete. */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
     const { json, limit } = settings;
-    /** @type {import('../tables.js').ExplainedLetter[]} */
+    /** @type {import('../fleet/types.js').DeadLetter[]} */
     const deadLetters = [];
     /** How often each error occurs, by queue. @type {Map<string, Map<string, number>>} */
     const counts = new Map();

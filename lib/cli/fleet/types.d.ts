@@ -102,6 +102,8 @@ export interface DeadLetter {
     /** Why the packet couldn't be decoded. The raw packet is then in `base64`. */
     error?: string;
     base64?: string;
+    /** Why it became a dead letter, if that was stored. */
+    reason?: import('./reasons.js').Reason;
 }
 
 export interface Fault {
