@@ -66,6 +66,7 @@ exports.QUICK_SCENARIOS = [
     "leases: a job that finishes within the SIGTERM grace period doesn't run again",
     'dead letters: a reason has the last error, and stays behind when a queue takes its job',
     'dead letters: an undecodable packet is kept, in a list that a queue can read',
+    'stored data: everything from 60da349e opens whole',
     'failing handlers: a job is retried however its handler fails',
     "failing handlers: a job that reschedules itself and rejects doesn't multiply",
     'withRetries: a job is retried, rescheduled, dropped or dead-lettered',
