@@ -17,11 +17,15 @@ const PAST_TENSE = { discard: 'Discarded', requeue: 'Requeued' };
 async function removeDeadLetters(settings, verb) {
     const { id, json, queue } = settings;
     let removed = 0;
-    const { asked, problems, unknown } = await visitDeadLetters(settings, async list => {
+    /** @type {Parameters<typeof visitDeadLetters>[1]} */
+    const remove = async list => {
         for await (const count of list[verb](id)) {
             removed += count;
         }
-    });
+    };
+    // Once `Mail` is empty and out of sight, a repeat must not go on to delete another queue's.
+    const isExact = verb === 'discard';
+    const { asked, problems, unknown } = await visitDeadLetters(settings, remove, { isExact });
 
     if (id !== undefined && removed === 0 && problems.length + unknown.length === 0) {
         problems.push(error('unknownId', 'has no dead letter that matches --id', queue));

@@ -6,7 +6,7 @@ const { reasonText } = require('./fleet/reasons.js');
 const { list, plural, printable, sentence, statusLine } = require('./format.js');
 
 /** @typedef {import('./fleet/types.js').Snapshot} Snapshot */
-/** @typedef {import('./fleet/reasons.js').Reason} Reason */
+/** @typedef {import('./fleet/types.js').Reason} Reason */
 
 const COLUMN_GAP = 2;
 const MAX_PROCESSES = 20;

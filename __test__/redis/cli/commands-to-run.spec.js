@@ -85,7 +85,7 @@ it.each(
             '--username dashboard',
             { REDIS_PASSWORD: 'secret' },
             'Q --brokers a:1',
-            "a service's REDIS_USERNAME and REDIS_PASSWORD",
+            "an operator's REDIS_USERNAME and REDIS_PASSWORD",
         ],
     ].map(([args, env, rest, needs, broker]) => ({ args, broker, env, needs, rest })),
 )(

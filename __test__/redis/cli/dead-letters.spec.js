@@ -149,7 +149,7 @@ describe('reasons', () => {
             '',
             'QUEUE  COUNT  REASON',
             'Q      251    Error: no user *',
-            'Q      2      No reason was stored',
+            'Q      2      No reason is available',
             'Q      1      Error: no',
             '',
             expect.stringContaining('Found 254 '),
@@ -200,6 +200,15 @@ describe('reasons', () => {
         },
     );
 
+    it("don't quote a bad packet in their summary", async () => {
+        const error = { message: '"hunter2" is not valid JSON', name: 'SyntaxError' };
+        const fleet = await simulate({
+            data: [bury('x'), explain('x', { cause: 'badPacket', error })],
+        });
+
+        expect((await fleet.run('dead-letters')).stdout).toMatch(/Bad packet: SyntaxError$/m);
+    });
+
     it.each(['requeue Q', 'discard Q --all'])('go away with "%s", or its --id', async line => {
         const fleet = await simulate({ data: [bury('xyz'), explain('xyz')] });
         const count = () => fleet.brokers[0].call('HLEN', REASONS);
@@ -228,6 +237,19 @@ describe('discard', () => {
             [other],
         ]);
         expect(await oldestFirst(a, 'imq:Q')).toBe('w');
+    });
+
+    it("leaves @imqueue/job's queue of the same name alone, even when it's repeated", async () => {
+        const jobs = 'imq-job:Q:dead-letters';
+        const fleet = await simulate({ data: [bury('xy'), bury('z', jobs)] });
+
+        expect(await fleet.json('discard Q --all')).toMatchObject({ discarded: 2, exit: 0 });
+        expect(await fleet.run('discard Q --all')).toMatchObject({
+            code: 1,
+            stdout: expect.stringContaining('Did you mean imq-job:Q?'),
+        });
+        expect(await oldestFirst(fleet.brokers[0], jobs)).toBe('z');
+        expect(await fleet.json('discard imq-job:Q --all')).toMatchObject({ discarded: 1 });
     });
 
     it('keeps a dead letter that arrives after it has counted them, and its reason', async () => {

@@ -13,7 +13,7 @@ const MAX_ERRORS = 10;
 /** Past `--limit`, we only read a list to count its errors, and stop at either of these. */
 const [MAX_COUNTED, MAX_COUNTED_BYTES] = [100_000, 50_000_000];
 
-const NO_REASON = 'No reason was stored';
+const NO_REASON = 'No reason is available';
 
 /** Prints dead letters. Resolves with 1 if the queue is unknown or the result may be incomplete. */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {

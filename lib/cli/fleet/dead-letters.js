@@ -220,17 +220,20 @@ function idOf(/** @type {Buffer} */ packet) {
  *
  * @param {import('../options.js').Settings} settings
  * @param {(list: DeadLetterList, place: { queue: string, broker: string }) => Promise<void>} visit
+ * @param {{ isExact?: boolean }} [options] - `isExact` never takes `Mail` for `imq-job:Mail`
  * @returns the number of brokers `asked`, the `total` number of dead letters and any `problems`.
  *     `unknown` explains why the result may be incomplete
  */
-async function visitDeadLetters(settings, visit) {
+async function visitDeadLetters(settings, visit, { isExact = false } = {}) {
     const observer = new Observer({ ...settings, isEager: true }).on('log', console.error);
     const { access, queue } = settings;
     const { fleet } = observer;
 
     await observer.discover(settings);
     const unknown = new Set((await observer.count()).unknown);
-    const keys = queue === undefined ? fleet.queues : observer.keysOf(queue);
+    const keysOf = (/** @type {string} */ name) =>
+        isExact ? [fleet.keyOf(name)] : observer.keysOf(name);
+    const keys = queue === undefined ? fleet.queues : keysOf(queue);
     let [asked, total] = [0, 0];
 
     for (const { address, endpoint, reading, removed } of distinct([...fleet.brokers.values()])) {
@@ -265,9 +268,9 @@ async function visitDeadLetters(settings, visit) {
     }
     const isFound =
         queue === undefined || total > 0 || keys.some(key => fleet.queues.includes(key));
-    const problems = isFound
-        ? []
-        : [error('unknownQueue', 'No queue has that name. Run `queues` to list them')];
+    const similar = !isFound && observer.keysOf(queue).find(key => fleet.queues.includes(key));
+    const hint = similar ? `Did you mean ${similar}?` : 'Run `queues` to list them';
+    const problems = isFound ? [] : [error('unknownQueue', `No queue has that name. ${hint}`)];
 
     return { asked, problems, total, unknown: [...unknown] };
 }

@@ -39,7 +39,7 @@ class MissingBrokers {
 
         this.count = Math.max(this.#expected - live.length, 0);
         // A newcomer replaces the broker that left last. It starts with those that have just left
-        // empty, so that a rolling restart can't cover up a crash.
+        // empty, so that stopping and replacing them doesn't cover up a crash.
         this.#brokers = [...this.#brokers, ...undrained]
             .filter(({ address }) => !addresses.has(address))
             .sort((a, b) => isNewlyEmpty(a) - isNewlyEmpty(b))

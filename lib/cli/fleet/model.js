@@ -268,6 +268,11 @@ class Fleet {
         const name = key.slice(this.#prefix.length);
         return key.startsWith(this.#prefix) && !name.includes(':') ? name : key;
     }
+
+    /** The reverse of `nameOf`. */
+    keyOf(/** @type {string} */ name) {
+        return name.includes(':') ? name : this.#prefix + name;
+    }
 }
 
 /** Returns the symptoms that have lasted long enough to be problems. */

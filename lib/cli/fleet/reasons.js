@@ -9,15 +9,7 @@ const { oneLine } = require('../../util/logger.js');
 const { DEAD_SUFFIX, REASONS_SUFFIX } = require('./keys.js');
 
 /** @import { BrokerError, Connection } from './connection.js' */
-
-/**
- * @typedef {object} Reason - each text in it is one line, without control characters
- * @property {string} cause - a key of `CAUSES`, unless a later version wrote it
- * @property {{ name?: string, code?: string, message?: string, stack?: string }} [error]
- * @property {number} [attempts]
- * @property {number} [time] - in Unix milliseconds
- * @property {string} [process] - the process that ran the last attempt, as `pid:N:host:NAME`
- */
+/** @import { Reason } from './types.js' */
 
 /** @typedef {{ error: string, count: number }} ErrorCount - `error` is a `reasonText` */
 
@@ -108,7 +100,9 @@ function groupErrors(counts) {
 
 /** Sums up a reason in one short line, such as `Error: mail is down (EMAIL)`. */
 function reasonText(/** @type {Reason} */ { cause, error: { name, code, message } = {} }) {
-    const text = [CAUSES.get(cause) ?? cause, name, message].filter(Boolean).join(': ');
+    // The JSON parser quotes the packet, which the dashboard must not show.
+    const detail = cause === 'badPacket' && name === 'SyntaxError' ? undefined : message;
+    const text = [CAUSES.get(cause) ?? cause, name, detail].filter(Boolean).join(': ');
     const whole = code && !text.includes(code) ? `${text} (${code})`.trimStart() : text;
 
     return whole.length > MAX_TEXT_LENGTH

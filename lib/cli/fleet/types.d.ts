@@ -103,7 +103,19 @@ export interface DeadLetter {
     error?: string;
     base64?: string;
     /** Why it became a dead letter, if that was stored. */
-    reason?: import('./reasons.js').Reason;
+    reason?: Reason;
+}
+
+/** Each text in a reason is one line, without control characters. */
+export interface Reason {
+    /** One of those in docs/protocol.md, unless a later version wrote it. */
+    cause: string;
+    error?: { name?: string; code?: string; message?: string; stack?: string };
+    attempts?: number;
+    /** In Unix milliseconds. */
+    time?: number;
+    /** The process that ran the last attempt, as `pid:N:host:NAME`. */
+    process?: string;
 }
 
 export interface Fault {

@@ -85,7 +85,11 @@ function connection(settings) {
         return { needs: "the brokers' URLs in REDIS_CLUSTER", options, start };
     }
     if (isReadOnly) {
-        return { needs: "a service's REDIS_USERNAME and REDIS_PASSWORD", options, start: PROGRAM };
+        return {
+            needs: "an operator's REDIS_USERNAME and REDIS_PASSWORD",
+            options,
+            start: PROGRAM,
+        };
     }
     return { needs: password && !file ? 'REDIS_PASSWORD' : undefined, options, start: PROGRAM };
 }
