@@ -107,20 +107,21 @@ function summaryOf(/** @type {unknown} */ error, /** @type {boolean} */ isCause)
  * @returns {{ name?: string, code?: string, message: string }}
  */
 function fieldsOf(/** @type {any} */ error, isCause = false) {
-    if (!hasMessage(error)) {
+    if (!hasMessage(error) && !Error.isError(error)) {
         // Show a thrown object's own values, but only the class of one that's attached as a cause.
         const options = { breakLength: Infinity, customInspect: false, depth: isCause ? -1 : 0 };
         const text = typeof error === 'string' ? error : inspect(error, options);
 
         return { message: oneLine(text, MAX_SUMMARY_LENGTH) };
     }
-    const { code, message } = error;
+    const { code, message } = /** @type {any} */ (error);
+    const text = typeof message === 'string' ? message : '';
     const name = typeof error.name === 'string' ? oneLine(error.name) : '';
 
     return {
         name,
         code: ['number', 'string'].includes(typeof code) ? oneLine(String(code)) : undefined,
-        message: oneLine(message, MAX_SUMMARY_LENGTH - (name && `${name}: `).length),
+        message: oneLine(text, MAX_SUMMARY_LENGTH - (name && `${name}: `).length),
     };
 }
 

@@ -41,6 +41,11 @@ it.each([
             })(),
         'Failure { status: 503 }',
     ],
+    [
+        "an error whose message isn't text",
+        () => anError('a', { apiKey: 'secret', message: { text: 'no' } }),
+        'Error',
+    ],
     ['a wrapped error', () => ({ error: { message: 'no' } }), '{ error: [Object] }; caused by no'],
     [
         'headers as a cause',
