@@ -51,7 +51,7 @@ exports['cleanup keeps a reply that reaches a broker before its client connects'
         await world.expectAbove(
             'cleanup runs several times',
             () => world.count(broker, 'scan'),
-            scans + 9,
+            scans + 6,
         );
         await world.queue({ name: 'Slow-0:client' });
     },

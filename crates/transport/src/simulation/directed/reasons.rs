@@ -123,3 +123,13 @@ fn sweep_keeps_reasons_while_a_drain_has_their_list() {
         }
     }
 }
+
+#[test]
+fn sweep_only_scans_for_reasons_once_a_minute() {
+    let mut fleet = with_reasons(&[]);
+    fleet.brokers[0].execute("HSET", (REASONS, hash("gone"), "{}"));
+    fleet.run(100_000);
+    assert_eq!(fleet.brokers[0].count_keys(REASONS), 0);
+    let scan = "SCAN 0 MATCH imq:*:dead-letters:reasons";
+    assert_eq!(fleet.brokers[0].received(scan), 2);
+}

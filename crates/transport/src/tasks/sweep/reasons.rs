@@ -3,7 +3,7 @@
 //!
 //! Reasons are optional, so a rejected command isn't logged, and doesn't fail the sweep.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use bytes::Bytes;
@@ -22,13 +22,17 @@ const MAX_HASHES: usize = 100_000;
 /// A comparison reads the whole list, so we then rest for this many times as long as it took.
 const REST_RATIO: u32 = 20;
 
+/// Most brokers have no reasons, so only one sweep in this many scans for new hashes of them.
+const SWEEPS_PER_SCAN: u32 = 12;
+
 /// What the sweep remembers about one broker's reasons.
 #[derive(Default)]
 pub(super) struct ReasonChecks {
     /// For each list, how many more reasons than dead letters it had when we last looked. That's
     /// negative if some have none. It only grows when a dead letter is removed.
-    surpluses: HashMap<String, i64>,
+    surpluses: BTreeMap<String, Option<i64>>,
     rests_until: Option<Instant>,
+    sweeps_until_scan: u32,
 }
 
 impl Sweep<'_> {
@@ -39,22 +43,35 @@ impl Sweep<'_> {
         if self.reasons.rests_until > Some(Instant::now()) {
             return Some(());
         }
-        let mut keys = BTreeSet::new();
-        for prefix in prefixes {
-            let pattern = format!("{}:*{DEAD_LETTER_SUFFIX}{REASONS_SUFFIX}", escape(prefix));
-            keys.extend(self.scan(&pattern).await?);
+        if self.reasons.sweeps_until_scan == 0 {
+            self.find_lists(prefixes).await?;
+            self.reasons.sweeps_until_scan = SWEEPS_PER_SCAN;
         }
+        self.reasons.sweeps_until_scan -= 1;
         let started_at = Instant::now();
-        let earlier = mem::take(&mut self.reasons.surpluses);
-        for list in keys
-            .iter()
-            .filter_map(|key| key.strip_suffix(REASONS_SUFFIX))
-        {
-            if let Some(surplus) = self.check_list(list, earlier.get(list).copied()).await {
-                self.reasons.surpluses.insert(list.to_owned(), surplus);
-            }
+        for (list, earlier) in mem::take(&mut self.reasons.surpluses) {
+            let surplus = self.check_list(&list, earlier).await;
+            self.reasons.surpluses.insert(list, surplus);
         }
         self.reasons.rests_until = Some(started_at + REST_RATIO * started_at.elapsed());
+        Some(())
+    }
+
+    /// Replaces the lists that we check with those that have reasons now.
+    async fn find_lists(&mut self, prefixes: impl Iterator<Item = &String>) -> Option<()> {
+        let mut surpluses = BTreeMap::new();
+        for prefix in prefixes {
+            let pattern = format!("{}:*{DEAD_LETTER_SUFFIX}{REASONS_SUFFIX}", escape(prefix));
+            let keys = self.scan(&pattern).await?;
+            for list in keys
+                .iter()
+                .filter_map(|key| key.strip_suffix(REASONS_SUFFIX))
+            {
+                let earlier = self.reasons.surpluses.get(list).copied().flatten();
+                surpluses.insert(list.to_owned(), earlier);
+            }
+        }
+        self.reasons.surpluses = surpluses;
         Some(())
     }
 
