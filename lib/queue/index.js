@@ -41,12 +41,12 @@ const FLUSH_POLL_MS = 100;
 let lastId = 0;
 
 /**
- * The IDs of the queues that have been started and not destroyed, whatever their manager. With core,
- * these would keep the connection open that the process's queues share.
+ * The pool of each queue that has been started and not destroyed, whatever its manager. With core,
+ * these would keep open the connection to each broker that the process's queues share.
  *
- * @type {Set<number>}
+ * @type {Map<number, import('../transport/pool.js').TransportPool>}
  */
-const openQueues = new Set();
+const openQueues = new Map();
 
 /**
  * Implements the public methods of a core queue on top of our transport. placeholder.js swaps
@@ -243,6 +243,11 @@ class Queue {
         }
         const accepted = this.#submit(outgoing, errorHandler);
 
+        // Its lease waits for the copy anyway. If its listener did too, it could yet time out.
+        if (isRescheduled && job.hasReturnedDelay) {
+            accepted?.catch(() => {});
+            return id;
+        }
         // Awaiting would keep the message and its packet on the heap for as long as an outage lasts.
         return accepted ? accepted.then(() => id) : id;
     }
@@ -506,7 +511,7 @@ class Queue {
         const transport = this.#open();
 
         this.#setState('started');
-        openQueues.add(this.#id);
+        openQueues.set(this.#id, this.#pool);
         this.updateReader();
         return transport;
     }
@@ -544,7 +549,7 @@ class Queue {
             hasConcurrencyLimit: settings.concurrency !== undefined,
             hasLeases: settings.leaseTtl !== undefined,
             handlerTimeout: settings.handlerTimeout,
-            hasOpenQueue: () => openQueues.size > 0,
+            hasOpenQueue: endpoint => openQueues.values().some(pool => pool.hasBroker(endpoint)),
             imq: this.#imq,
             isAtLeastOnce: managerSettings.atLeastOnce,
             isAwaited: awaitedResults(

@@ -15,6 +15,7 @@ const MAX_TIMED_OUT = 10_000;
  * @property {number} id - the transport's ID for the message and its lease
  * @property {Transport} transport - the transport that read it
  * @property {number} timesOutAt - when its handlers exceed `handlerTimeout`
+ * @property {string} endpoint - the broker that it came from
  * @property {string} key - its queue's Redis key
  * @property {string} from - the sending queue's name
  * @property {string} method - a call's method as it arrived, since a handler can change the
@@ -24,6 +25,7 @@ const MAX_TIMED_OUT = 10_000;
  * @property {unknown} body - what the handlers received. Only set with `atLeastOnce`
  * @property {(error: unknown) => void} fail - reports a handler's error, and sets `hasFailed`
  * @property {boolean} hasFailed - whether a handler threw or rejected
+ * @property {boolean} hasReturnedDelay - whether `withRetries()` has asked for it to be rescheduled
  * @property {boolean} isAnswered - whether a handler has sent a reply or rescheduled the message
  * @property {boolean} isCall - whether its sender is waiting for a reply
  * @property {boolean} isExpired - whether it failed after the `ttl` that `@imqueue/job` gave it

@@ -46,9 +46,12 @@ function withRetries(handler, logger) {
         try {
             const delay = await handler.apply(this, args);
 
-            // The transport retries a job that timed out, so a new copy would double it.
-            if (job && typeof delay === 'number' && delay >= 0 && hasTimedOut(job)) {
-                throw new Error(TOO_LATE);
+            if (job && typeof delay === 'number' && delay >= 0) {
+                // The transport retries a job that timed out, so a new copy would double it.
+                if (hasTimedOut(job)) {
+                    throw new Error(TOO_LATE);
+                }
+                job.hasReturnedDelay = true;
             }
             return delay;
         } catch (error) {

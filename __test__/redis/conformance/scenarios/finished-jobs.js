@@ -45,11 +45,8 @@ exports["finished jobs: those that outlive their worker's destroy() aren't reque
 /** Other queues in the worker's process, and whether its last job is then acknowledged. */
 const NEIGHBORS = {
     'a stopped queue': ['await queue.start(); await queue.stop();', true],
-    "another manager's queue": [
-        `const clusterManagers = [new manager.constructor({ passive: true })];
-        await new core.ClusteredRedisQueue('Other', { ...options, clusterManagers }).start();`,
-        true,
-    ],
+    "another manager's queue": ['await startOther(manager.servers[0].port);', true],
+    'a queue on another Redis': ['await startOther(otherPort);', false],
     'a destroyed queue': ['await queue.start(); await queue.destroy();', false],
     'a queue that only subscribes': ["await queue.subscribe('News', () => {});", false],
 };
@@ -61,13 +58,20 @@ for (const [name, [setUp, isDone]] of Object.entries(NEIGHBORS)) {
         brokers: 1,
         control: false,
         async run(world, broker) {
+            const other = await world.fleet.add({ announce: false });
+
             await pushJobs(world, broker, 1);
             const program = startProgram(
                 world,
                 `${WITH_JOB}
+                const [jobWorker, otherPort] = [worker(), ${other.port}];
+                const startOther = port => new core.ClusteredRedisQueue('Other', {
+                    ...options,
+                    clusterManagers: [new manager.constructor({ brokers: ['127.0.0.1:' + port] })],
+                }).start();
+                await jobWorker.start();
                 ${setUp}
-                const jobWorker = worker();
-                await jobWorker.onPop(async () => { await jobWorker.destroy(); say('finished'); }).start();`,
+                jobWorker.onPop(async () => { await jobWorker.destroy(); say('finished'); });`,
                 { name: 'Other' },
             );
 

@@ -125,6 +125,18 @@ describe('withRetries()', () => {
         ]);
     });
 
+    it("finishes a job that returned its delay without waiting for the copy, so it can't time out", async () => {
+        const { handler, manager, native, queue } = await startQueue({}, { atLeastOnce: true });
+        const onPop = manager.withRetries(() => 1000);
+
+        native.isBusy = true;
+        handler.mockImplementation(async body => queue.send('Work', body, await onPop(body.job)));
+        const [id] = await native.deliver([aPacket({ message: { job: 1 } })]);
+
+        expect(native.sent).toMatchObject([{ answers: id, delay: 1000, waits: true }]);
+        expect(native.outcomes).toMatchObject([{ outcome: 'finished' }]);
+    });
+
     it('rethrows outside of a queue', async () => {
         const { manager } = setUp({ atLeastOnce: true });
 
