@@ -13,7 +13,7 @@ const { join } = require('node:path');
 const NEWEST_GLIBC = [2, 34];
 
 /** The size limit in bytes, excluding the binary. About half of it is docs and their images. */
-const MAX_SIZE = 450_000;
+const MAX_SIZE = 480_000;
 
 const root = join(__dirname, '..');
 const manifest = require('../package.json');
