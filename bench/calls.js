@@ -32,7 +32,7 @@ const SAFE_DELIVERY = { safeDelivery: true, safeDeliveryTtl: 300_000 };
 const [CORE, SAFE_CORE] = ['core alone', 'core with safeDelivery'];
 const [NATS, JETSTREAM] = ['NATS', 'JetStream'];
 const [OURS, AT_LEAST_ONCE] = ['this package, no options', 'with atLeastOnce'];
-/** The settings from docs/production.md. */
+/** The settings from "Limit a service" in docs/production.md. */
 const PRODUCTION = 'production settings';
 /** Reads calls in batches without leases. With no options, they're read at core's pace. */
 const HIGH_CONCURRENCY = 'with concurrency: 1000';

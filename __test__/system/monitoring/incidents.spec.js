@@ -64,9 +64,10 @@ const INCIDENTS = {
         alerts: ['CallsFailing', 'NoConsumer'],
         cause: shop => shop.open().then(() => shop.service.freeze()),
     },
-    'A service is overloaded': {
+    'A service with a limit is overloaded': {
         alerts: ['CallsFailing', 'CallsSkipped'],
-        cause: shop => shop.open().then(() => shop.client.setRate(100)),
+        cause: shop =>
+            shop.open({ service: 'limited-service.js' }).then(() => shop.client.setRate(100)),
     },
     'A job handler keeps failing': {
         alerts: ['HandlersFailing', 'DeadLetters'],

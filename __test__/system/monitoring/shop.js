@@ -14,6 +14,7 @@ const { modulePath } = require('../../support/broker.js');
 const { withFleet } = require('../../support/cli.js');
 const { freePort } = require('../../support/ports.js');
 const { compileExample } = require('../../support/production-example.js');
+const { readSource } = require('../../support/repository.js');
 const { INSTALLATIONS, startPrometheus } = require('./prometheus.js');
 
 /** Each minute in a rule becomes this many seconds. alerts.yaml tests the real durations. */
@@ -91,6 +92,14 @@ async function prepare() {
 
         writeFileSync(file, code);
     }
+    const [, limit] = /^## Limit a service$.*?atLeastOnce: true,(.*?)^}/ms.exec(
+        readSource('docs/production.md'),
+    );
+
+    writeFileSync(
+        join(directory, 'limited-service.js'),
+        readFileSync(join(directory, 'service.js'), 'utf8').replace('atLeastOnce', `${limit} $&`),
+    );
     Object.entries(PROGRAMS).forEach(([name, code]) => writeFileSync(join(directory, name), code));
     const installations = Object.entries(INSTALLATIONS).map(([name, install]) => ({
         name,
