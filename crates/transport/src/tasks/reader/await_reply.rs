@@ -17,8 +17,16 @@ impl Reader {
     /// If the queue stops meanwhile, the process may exit before a stalled broker replies. So the
     /// messages that have no lease start going back without waiting for that.
     pub(super) async fn reply(&mut self, block_time: Duration) -> io::Result<Reply> {
+        if self.has_leases {
+            // The messages are safe in Redis, so don't keep waiting on an abandoned connection.
+            let watch = Rc::clone(&self.watch);
+            let reply = watch
+                .retired
+                .run_until_cancelled(self.watched_reply(block_time));
+            return reply.await.ok_or(io::ErrorKind::TimedOut)?;
+        }
         let has_batch = self.running.is_some() || self.watch.unanswered_copy.borrow().is_some();
-        if has_batch && !self.has_leases && !self.deliverer.receiver.is_reply_queue {
+        if has_batch && !self.deliverer.receiver.is_reply_queue {
             let receiver = Rc::clone(&self.deliverer.receiver);
             let reply = self.watched_reply(block_time);
             if let Some(reply) = receiver.closed.run_until_cancelled(reply).await {

@@ -41,8 +41,8 @@ const COPY_TTL: Duration = RETRY_TIME;
 const OWN_KEY_BYTES: usize = 2000;
 
 impl Reader {
-    /// Returns the script that pops up to `count` messages and replaces the last copy with theirs.
-    pub(super) fn pop_more_command(&mut self, count: usize) -> Cmd {
+    /// Sends the script that pops up to `count` messages and replaces the last copy with theirs.
+    pub(super) fn send_pop_more(&mut self, count: usize) {
         let queue = &*self.deliverer.receiver.queue;
         let parts = count * usize::from(self.pacing.largest_bytes() >= OWN_KEY_BYTES);
         let new = Vec::from_iter((0..=parts).map(|_| batch_copy_key(queue, random())));
@@ -57,14 +57,23 @@ impl Reader {
         let script = POP_MORE.eval((queue, &new, &spent), args);
         let keys = CopyKeys { new, spent };
         self.watch.unanswered_copy.replace(Some(keys));
-        script
+        self.connection.send(&script);
     }
 
-    /// Returns the packets in that script's reply, or none if they're already being restored.
-    pub(super) fn claim_batch<'a>(&mut self, reply: &'a Reply) -> &'a [Reply] {
+    /// Returns that script's reply, but without its packets if they're already being restored.
+    pub(super) async fn receive_pop_more(&mut self) -> io::Result<Reply> {
+        let reply = self.reply(Duration::ZERO).await?;
+        let is_restored = self.is_restoring && self.reply(Duration::ZERO).await?.error().is_none();
+        self.is_restoring = false;
         let copy = self.watch.unanswered_copy.take().map(|keys| keys.new);
-        self.spent_copy = copy.filter(|_| !reply.items().is_empty());
-        self.spent_copy.as_ref().map_or(&[], |_| reply.items())
+        let is_ours = copy.is_some() && !is_restored;
+        // After a restore, this deletes its marker, which isn't needed now that the script has run.
+        self.spent_copy = copy.filter(|_| is_restored || !reply.items().is_empty());
+        Ok(if is_ours || reply.error().is_some() {
+            reply
+        } else {
+            Reply::Nil
+        })
     }
 
     /// Sends the restore behind the unanswered script, if there is one.
@@ -76,17 +85,6 @@ impl Reader {
                 .send(&restore_command(&self.deliverer.receiver.queue, keys));
             self.is_restoring = true;
         }
-    }
-
-    /// Returns whether such a restore has put the batch back. Call this after the script's reply.
-    pub(super) async fn finish_restore(&mut self) -> io::Result<bool> {
-        let is_restored = self.is_restoring && self.reply(Duration::ZERO).await?.error().is_none();
-        self.is_restoring = false;
-        if is_restored {
-            // The script has run, so the marker isn't needed.
-            self.spent_copy = self.watch.unanswered_copy.take().map(|keys| keys.new);
-        }
-        Ok(is_restored)
     }
 
     /// Deletes the last copy when there's no next read to do it. If this fails, the copy expires.

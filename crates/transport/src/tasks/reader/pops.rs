@@ -14,148 +14,229 @@ use tokio::time::sleep;
 
 use super::Reader;
 use super::pacing::SHORTEST_BLOCK_TIME;
+use super::replies::ReplyKey;
 use super::reservations::Reservations;
+use crate::broker::Broker;
 use crate::client::connection::{command, even_if_full};
 use crate::client::resp::Reply;
 use crate::scripts::LEASE_MORE;
-use crate::tasks::delivery::Taken;
+use crate::tasks::delivery::{Deliverer, Taken};
 
 /// The batch size while Redis is out of memory. These pops have no byte limit, and a full Redis has
 /// no room to buffer many large replies.
 const MAX_POPS_IF_FULL: usize = 2;
 
+/// A pop that has been sent.
+pub(super) struct Pop {
+    pub(super) count: usize,
+    block_time: Duration,
+    /// Whether an LLEN comes first, since a blocking pop's reply doesn't show whether it waited.
+    asks_length: bool,
+    target: Target,
+}
+
+/// Where a pop's messages go.
+enum Target {
+    Unleased(Rest, PendingPop),
+    /// One key per message, as stock services expect, and the commands that register those keys.
+    Leases(Reservations, Vec<Cmd>),
+    Replies(ReplyKey),
+}
+
+/// How a pop without leases takes the rest of its batch.
+#[derive(Clone, Copy)]
+enum Rest {
+    None,
+    Rpop,
+    Script,
+}
+
+/// What has arrived of a pop's replies.
+#[derive(Default)]
+pub(super) struct Popped {
+    pub(super) taken: Vec<Taken>,
+    /// The queue's length when the pop reached Redis, if it asked.
+    pub(super) length: Option<usize>,
+}
+
+/// A guard that holds a pop's place in [`Broker::unleased_pops`], so that shutdown can warn about it.
+struct PendingPop(Rc<Broker>, usize);
+
+impl PendingPop {
+    /// Reply queues don't count, since their clients shut down along with the transport.
+    fn new(Deliverer { link, receiver, .. }: &Deliverer) -> Self {
+        let count = usize::from(!receiver.is_reply_queue);
+        link.broker.unleased_pops.update(|pops| pops + count);
+        Self(Rc::clone(&link.broker), count)
+    }
+}
+
+impl Drop for PendingPop {
+    fn drop(&mut self) {
+        self.0.unleased_pops.update(|pops| pops - self.1);
+    }
+}
+
 impl Reader {
-    /// Pops a batch without leases. Returns the first pop's reply.
-    pub(super) async fn pop_plain(
+    pub(super) fn send_pop(
         &mut self,
         count: usize,
         block_time: Duration,
-        taken: &mut Vec<Taken>,
-    ) -> io::Result<Reply> {
-        let queue = Rc::clone(&self.deliverer.receiver.queue);
-        let more = count - 1;
-        let uses_rpop = more == 1 && self.allows_rpop;
-        let uses_script = more > 0 && !uses_rpop && self.pacing.allows_scripts;
+        asks_length: bool,
+    ) -> Pop {
+        let uses_rpop = count == 2 && self.allows_rpop;
+        let uses_script = count > 1 && !uses_rpop && self.pacing.allows_scripts;
         if let Some(keys) = self.spent_copy.take_if(|_| !uses_script) {
             self.connection.send_and_ignore(&command("DEL", keys));
         }
-        self.ask_for_length();
-        self.connection.send(&match block_time {
-            Duration::ZERO if self.allows_rpop => command("RPOP", &*queue),
-            _ => command(
-                "BRPOP",
-                (&*queue, block_time.max(SHORTEST_BLOCK_TIME).as_secs_f64()),
-            ),
-        });
-        if uses_rpop {
-            self.connection.send(&command("RPOP", (&*queue, 1)));
-        } else if uses_script {
-            let script = self.pop_more_command(more);
-            self.connection.send(&script);
+        if asks_length {
+            let queue = &*self.deliverer.receiver.queue;
+            self.connection.send(&command("LLEN", queue));
         }
-
-        self.read_length(block_time).await?;
-        let first = self.reply(block_time).await?;
-        taken.extend(
-            self.packet_in(first.items().get(1).unwrap_or(&first))
-                .map(Taken::unleased),
-        );
-        self.allows_rpop &= !(block_time.is_zero() && first.is_forbidden());
-        if uses_rpop || uses_script {
-            let rest = self.reply(Duration::ZERO).await?;
-            let items = match uses_script {
-                true if self.finish_restore().await? => &[],
-                true => self.claim_batch(&rest),
-                false => rest.items(),
+        let target = if !self.has_leases {
+            let rest = match (uses_rpop, uses_script) {
+                (true, _) => Rest::Rpop,
+                (_, true) => Rest::Script,
+                _ => Rest::None,
             };
-            let packets = items
-                .iter()
-                .take(more)
-                .filter_map(|reply| self.packet_in(reply));
-            taken.extend(packets.map(Taken::unleased));
-            if uses_rpop {
-                self.allows_rpop &= !rest.is_forbidden();
-            } else if first.error().is_none() {
-                self.check_script(&rest);
-            }
+            self.send_unleased(count, rest, block_time);
+            Target::Unleased(rest, PendingPop::new(&self.deliverer))
+        } else if self.deliverer.receiver.is_reply_queue {
+            Target::Replies(self.send_into_reply_key(count, block_time))
+        } else {
+            let keys = Reservations::new(&self.deliverer, count, block_time);
+            let registration = keys.registration(&self.deliverer.receiver.queue);
+            self.send_moves(&registration, &keys.keys(), block_time);
+            Target::Leases(keys, registration)
+        };
+        Pop {
+            count,
+            block_time,
+            asks_length,
+            target,
         }
-        Ok(first)
     }
 
-    /// Pops a batch into leases, with one key per message as stock services expect. Returns the
-    /// first pop's reply.
-    pub(super) async fn pop_leased(
+    /// Reads a pop's replies, and returns the error if Redis rejected it. Only a pop that `is_last`
+    /// in flight can send more commands.
+    pub(super) async fn receive_pop(
+        &mut self,
+        pop: Pop,
+        is_last: bool,
+        popped: &mut Popped,
+    ) -> io::Result<Option<String>> {
+        let Pop {
+            count, block_time, ..
+        } = pop;
+        if pop.asks_length {
+            let length = self.reply(block_time).await?.integer();
+            popped.length = length.and_then(|length| length.try_into().ok());
+        }
+        let taken = &mut popped.taken;
+        let first = match pop.target {
+            Target::Unleased(rest, _pending) => {
+                self.receive_unleased(count, rest, block_time, taken)
+                    .await?
+            }
+            Target::Replies(key) => {
+                self.receive_reply_key(key, count, block_time, taken)
+                    .await?
+            }
+            Target::Leases(reservations, registration) => {
+                let (keys, mut replies) = (reservations.keys(), Vec::new());
+                let result = self
+                    .receive_moves(&registration, &keys, block_time, is_last, &mut replies)
+                    .await;
+                let packets = replies.iter().map(|reply| self.packet_in(reply));
+                reservations.fill(packets.collect(), taken);
+                result?;
+                replies.swap_remove(0)
+            }
+        };
+        if is_last {
+            self.connection.check_all_sent()?;
+        }
+        Ok(first.error().map(str::to_owned))
+    }
+
+    fn send_unleased(&mut self, count: usize, rest: Rest, block_time: Duration) {
+        let queue = &*self.deliverer.receiver.queue;
+        self.watch.has_unleased_pop.set(true);
+        self.connection.send(&match block_time {
+            Duration::ZERO if self.allows_rpop => command("RPOP", queue),
+            _ => command(
+                "BRPOP",
+                (queue, block_time.max(SHORTEST_BLOCK_TIME).as_secs_f64()),
+            ),
+        });
+        match rest {
+            Rest::None => {}
+            Rest::Rpop => self.connection.send(&command("RPOP", (queue, 1))),
+            Rest::Script => self.send_pop_more(count - 1),
+        }
+    }
+
+    /// Returns the first message's reply.
+    async fn receive_unleased(
         &mut self,
         count: usize,
+        rest: Rest,
         block_time: Duration,
         taken: &mut Vec<Taken>,
     ) -> io::Result<Reply> {
-        let (reservations, registration) = Reservations::new(&self.deliverer, count, block_time);
-        let mut replies = Vec::new();
-        let result = self
-            .move_into(
-                &registration,
-                &reservations.keys(),
-                block_time,
-                &mut replies,
-            )
-            .await;
-
-        let packets = replies.iter().map(|reply| self.packet_in(reply));
-        reservations.fill(packets.collect(), taken);
-        result?;
-        Ok(replies.swap_remove(0))
+        let first = self.reply(block_time).await?;
+        let packet = self.packet_in(first.items().get(1).unwrap_or(&first));
+        taken.extend(packet.map(Taken::unleased));
+        self.allows_rpop &= !(block_time.is_zero() && first.is_forbidden());
+        let more = match rest {
+            Rest::None => Reply::Nil,
+            Rest::Rpop => self.reply(Duration::ZERO).await?,
+            Rest::Script => self.receive_pop_more().await?,
+        };
+        match rest {
+            Rest::Rpop => self.allows_rpop &= !more.is_forbidden(),
+            _ if first.error().is_none() => self.check_script(&more),
+            _ => {}
+        }
+        let replies = more.items().iter().take(count - 1);
+        let packets = replies.filter_map(|reply| self.packet_in(reply));
+        taken.extend(packets.map(Taken::unleased));
+        self.watch.has_unleased_pop.set(false);
+        Ok(first)
     }
 
-    /// Runs `preparations`, then pops a message into each key. `replies` gets one reply per key, or
-    /// fewer if the connection fails. Returns whether Redis accepted the preparations.
-    ///
-    /// Unlike a plain pop, this doesn't keep waiting on an abandoned connection, because the
-    /// messages are safe in Redis.
-    pub(super) async fn move_into(
-        &mut self,
-        preparations: &[Cmd],
-        keys: &[&str],
-        block_time: Duration,
-        replies: &mut Vec<Reply>,
-    ) -> io::Result<bool> {
-        let watch = Rc::clone(&self.watch);
-        let moved = self.run_moves(preparations, keys, block_time, replies);
-        let result = watch.retired.run_until_cancelled(moved).await;
-        result.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
-    }
-
-    async fn run_moves(
-        &mut self,
-        preparations: &[Cmd],
-        keys: &[&str],
-        block_time: Duration,
-        replies: &mut Vec<Reply>,
-    ) -> io::Result<bool> {
-        let queue = Rc::clone(&self.deliverer.receiver.queue);
-        let pop = |key: &str| command("LMOVE", (&*queue, key, "RIGHT", "LEFT"));
+    /// Sends `preparations`, and the commands that pop a message into each key.
+    pub(super) fn send_moves(&mut self, preparations: &[Cmd], keys: &[&str], block_time: Duration) {
+        let queue = &*self.deliverer.receiver.queue;
         let first_pop = match block_time {
-            Duration::ZERO => pop(keys[0]),
+            Duration::ZERO => pop_into(queue, keys[0]),
             _ => command(
                 "BLMOVE",
-                (&*queue, keys[0], "RIGHT", "LEFT", block_time.as_secs_f64()),
+                (queue, keys[0], "RIGHT", "LEFT", block_time.as_secs_f64()),
             ),
         };
         let further_pops = match &keys[1..] {
             [] => None,
-            [key] => Some(pop(key)),
-            further_keys => {
-                Some(LEASE_MORE.eval((&*queue, further_keys), self.granted.max_bytes()))
-            }
+            [key] => Some(pop_into(queue, key)),
+            keys => Some(LEASE_MORE.eval((queue, keys), self.granted.max_bytes())),
         };
-
-        self.ask_for_length();
         let commands = preparations.iter().chain([&first_pop]).chain(&further_pops);
         commands.for_each(|command| self.connection.send(command));
-        self.read_length(block_time).await?;
+    }
+
+    /// Puts one reply per key in `replies`, or fewer if the connection fails. Returns whether Redis
+    /// accepted the preparations.
+    pub(super) async fn receive_moves(
+        &mut self,
+        preparations: &[Cmd],
+        keys: &[&str],
+        block_time: Duration,
+        is_last: bool,
+        replies: &mut Vec<Reply>,
+    ) -> io::Result<bool> {
         let is_prepared = self.are_accepted(preparations, block_time).await?;
         replies.push(self.reply(block_time).await?);
-        if further_pops.is_some() {
+        if keys.len() > 1 {
             match self.reply(Duration::ZERO).await? {
                 Reply::Array(packets) => replies.extend(packets),
                 reply if keys.len() == 2 => replies.push(reply),
@@ -167,11 +248,13 @@ impl Reader {
         // A full Redis rejects LMOVE, but reading is the only way to make room, so force the pops
         // through with a script. Scripts can't block, so we have to poll an empty queue.
         let has_message = |reply: &Reply| matches!(reply, Reply::String(_) | Reply::TooLarge(_));
-        if replies[0].is_out_of_memory() && !replies.iter().any(has_message) {
+        if is_last && replies[0].is_out_of_memory() && !replies.iter().any(has_message) {
             replies.clear();
-            let pops = Vec::from_iter(keys.iter().take(MAX_POPS_IF_FULL).map(|key| pop(key)));
+            let queue = &*self.deliverer.receiver.queue;
+            let forced = keys.iter().take(MAX_POPS_IF_FULL);
+            let pops = Vec::from_iter(forced.map(|key| pop_into(queue, key)));
             for command in preparations.iter().chain(&pops) {
-                self.connection.send(&even_if_full(&queue, command));
+                self.connection.send(&even_if_full(queue, command));
             }
             self.are_accepted(preparations, block_time).await?;
             for _ in &pops {
@@ -184,23 +267,6 @@ impl Reader {
             }
         }
         Ok(is_prepared)
-    }
-
-    /// Pipelines an LLEN before the pop, since a blocking pop's reply doesn't show whether it
-    /// waited.
-    fn ask_for_length(&mut self) {
-        if self.watches_length {
-            let queue = &*self.deliverer.receiver.queue;
-            self.connection.send(&command("LLEN", queue));
-        }
-    }
-
-    async fn read_length(&mut self, block_time: Duration) -> io::Result<()> {
-        if self.watches_length {
-            let length = self.reply(block_time).await?.integer();
-            self.length_before_pop = length.and_then(|length| length.try_into().ok());
-        }
-        Ok(())
     }
 
     /// Reads these commands' replies, and returns whether they all succeeded.
@@ -244,4 +310,8 @@ impl Reader {
             );
         }
     }
+}
+
+fn pop_into(queue: &str, key: &str) -> Cmd {
+    command("LMOVE", (queue, key, "RIGHT", "LEFT"))
 }

@@ -13,16 +13,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use redis::Cmd;
 use tokio::time::sleep;
 
 use super::Reader;
+use super::reservations::Reservations;
 use crate::Notification;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::leases::Reservation;
 use crate::routing::Message;
-use crate::system::unix_millis;
 use crate::tasks::delivery::Taken;
 
 /// We stop reading while this much is waiting for the event loop, which leaves the rest in Redis.
@@ -44,45 +45,50 @@ impl Drop for ArrivedBatch {
     }
 }
 
+/// The key that a pop moves its batch into. If this is dropped without a reply, the lease table
+/// requeues whatever is in the key.
+pub(super) struct ReplyKey {
+    reservation: Reservations,
+    last_batch: Option<ArrivedBatch>,
+    /// The command that deletes that batch's key.
+    deletion: Vec<Cmd>,
+}
+
 impl Reader {
-    /// Deletes the previous batch's key and pops the next batch into a new one. Returns the first
-    /// pop's reply.
-    ///
-    /// If the connection fails, `taken` stays empty and the lease table requeues whatever is in the
-    /// new key.
-    pub(super) async fn pop_replies_into_key(
+    /// Deletes the previous batch's key and pops the next batch into a new one.
+    pub(super) fn send_into_reply_key(&mut self, count: usize, block_time: Duration) -> ReplyKey {
+        let reservation = Reservations::new(&self.deliverer, 1, block_time);
+        let last_batch = self.arrived_batch.take();
+        let deletion = last_batch
+            .iter()
+            .map(|batch| command("DEL", &batch.reservation.key));
+        let deletion = Vec::from_iter(deletion);
+        self.send_moves(&deletion, &reservation.keys().repeat(count), block_time);
+        ReplyKey {
+            reservation,
+            last_batch,
+            deletion,
+        }
+    }
+
+    /// Returns the first pop's reply. If the connection fails, `taken` stays empty.
+    pub(super) async fn receive_reply_key(
         &mut self,
+        key: ReplyKey,
         count: usize,
         block_time: Duration,
         taken: &mut Vec<Taken>,
     ) -> io::Result<Reply> {
-        let context = Rc::clone(&self.deliverer.context);
-        let deadline_unix_ms = unix_millis() + block_time.as_millis() as u64;
-        let reservation = context.leases(|table, now| {
-            let broker = &self.deliverer.link.broker.endpoint;
-            table.reserve(
-                &self.deliverer.receiver.queue,
-                broker,
-                deadline_unix_ms,
-                now,
-            )
-        });
-        let last_batch = self.arrived_batch.take();
-        let deletion = last_batch
-            .as_ref()
-            .map(|batch| command("DEL", &batch.reservation.key));
-
-        let keys = vec![&*reservation.key; count];
-        let mut replies = Vec::new();
-        let moved = self.move_into(deletion.as_slice(), &keys, block_time, &mut replies);
-        let is_deleted = moved.await.inspect_err(|_| {
-            context.leases(|table, now| table.on_pop_unanswered(reservation.lease, now))
-        })?;
+        let (keys, mut replies) = (key.reservation.keys().repeat(count), Vec::new());
+        let moved = self.receive_moves(&key.deletion, &keys, block_time, true, &mut replies);
+        let is_deleted = moved.await?;
 
         let packets = replies.iter().filter_map(|reply| self.packet_in(reply));
         taken.extend(packets.map(Taken::unleased));
+        let context = Rc::clone(&self.deliverer.context);
+        let reservation = key.reservation.into_answered();
         context.leases(|table, now| {
-            if let Some(batch) = last_batch.as_ref().filter(|_| is_deleted) {
+            if let Some(batch) = key.last_batch.as_ref().filter(|_| is_deleted) {
                 table.on_key_empty(batch.reservation.lease, now);
             }
             if taken.is_empty() {

@@ -20,28 +20,32 @@ pub(super) struct Reservations {
 }
 
 impl Reservations {
-    /// Returns the keys, and the commands that must run before a pop fills them.
-    pub(super) fn new(
-        deliverer: &Deliverer,
-        count: usize,
-        block_time: Duration,
-    ) -> (Self, Vec<Cmd>) {
+    pub(super) fn new(deliverer: &Deliverer, count: usize, block_time: Duration) -> Self {
         let context = Rc::clone(&deliverer.context);
         let (queue, broker) = (&deliverer.receiver.queue, &deliverer.link.broker.endpoint);
         let deadline_unix_ms = unix_millis() + block_time.as_millis() as u64;
         let unanswered = context.leases(|table, now| {
             Vec::from_iter((0..count).map(|_| table.reserve(queue, broker, deadline_unix_ms, now)))
         });
-        let leases = Vec::from_iter(unanswered.iter().map(|each| (each.lease, &*each.key)));
-        let registration =
-            register_leases(queue, context.lease_table.borrow().consumer_id(), &leases);
-        (
-            Self {
-                context,
-                unanswered,
-            },
-            registration,
+        Self {
+            context,
+            unanswered,
+        }
+    }
+
+    /// Returns the commands that must run before a pop fills the keys.
+    pub(super) fn registration(&self, queue: &str) -> Vec<Cmd> {
+        let leases = Vec::from_iter(self.unanswered.iter().map(|each| (each.lease, &*each.key)));
+        register_leases(
+            queue,
+            self.context.lease_table.borrow().consumer_id(),
+            &leases,
         )
+    }
+
+    /// Returns a reply queue's only key, once its pop has been answered.
+    pub(super) fn into_answered(mut self) -> Reservation {
+        self.unanswered.remove(0)
     }
 
     pub(super) fn keys(&self) -> Vec<&str> {
