@@ -51,9 +51,18 @@ pub fn presence_key(queue: &str) -> String {
     format!("{queue}:reader-presence")
 }
 
-/// A string that holds a copy of one batch while it's on its way to a reader without leases.
+/// A list or string that holds a copy of one batch while it's on its way to a reader without leases.
 pub fn batch_copy_key(queue: &str, id: u64) -> String {
     format!("{queue}:{id:016x}:batch-copy")
+}
+
+/// Whether this is a [`batch_copy_key`]. Its messages belong to a reader, so it isn't a queue.
+pub fn is_batch_copy(key: &str) -> bool {
+    let queue_and_id = key
+        .strip_suffix(":batch-copy")
+        .and_then(|rest| rest.rsplit_once(':'));
+    queue_and_id
+        .is_some_and(|(_, id)| id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// The lock held by the process that sweeps a broker. Processes with different sweep settings use

@@ -43,6 +43,8 @@ pub(crate) struct Link {
     /// other brokers, so a service that's keeping up doesn't appear to be behind on one that just
     /// joined.
     pub(crate) empty_at: Cell<Option<Instant>>,
+    /// Whether this Redis lets the reader keep a batch's copy in a list, once it has asked.
+    pub(crate) allows_list_copy: Cell<Option<bool>>,
     pub(crate) start_backoff: RefCell<StartBackoff>,
     /// Canceled once the first connection attempt succeeds or fails.
     pub(crate) ready: CancellationToken,

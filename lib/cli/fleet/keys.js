@@ -31,6 +31,7 @@ const STAGED = new RegExp(`^${DRAIN_LOCK}:\\d+:(.+)$`, 's');
 const LEASE = /^(.+):worker:([^:]+):(?:(pid:\d+:host:.*):)?(\d{13,})$/s;
 /** Our transport's lease IDs are version 8 UUIDs that start with the consumer's ID. */
 const CONSUMER = /^(.{14}8.{8})-[0-9a-f]{12}$/;
+const BATCH_COPY = /:[0-9a-f]{16}:batch-copy$/;
 const PROBE = new RegExp(`:doctor:${UUID}`);
 const ID = new RegExp(`^${UUID}$`, 'i');
 const CONNECTION =
@@ -51,7 +52,7 @@ function parseKey(key, type) {
         const parsed = parseKey(original, type);
         return parsed && { role: 'staged', queue: parsed.queue };
     }
-    if (PROBE.test(key)) {
+    if (PROBE.test(key) || BATCH_COPY.test(key)) {
         return undefined;
     }
     if (type === 'list' && key.endsWith(DEAD_SUFFIX)) {

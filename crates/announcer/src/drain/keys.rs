@@ -6,7 +6,7 @@ use std::io::{BufReader, Read};
 use flate2::read::GzDecoder;
 use imqueue_heartbeat::drain::STAGED_PREFIX;
 use imqueue_redis::keys::{
-    DEAD_LETTER_SUFFIX, DELAYED_SUFFIX, Lease, REASONS_SUFFIX, is_lease_bookkeeping,
+    DEAD_LETTER_SUFFIX, DELAYED_SUFFIX, Lease, REASONS_SUFFIX, is_batch_copy, is_lease_bookkeeping,
 };
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -31,8 +31,7 @@ pub(super) enum Layout<'a> {
     Lease(Lease<'a>),
     /// A key staged by a drain, with its original name.
     Staged(&'a str),
-    /// Consumer heartbeats or a lease index. These hold no messages and mean nothing on another
-    /// broker.
+    /// Consumer heartbeats, a lease index or a batch's copy. These mean nothing on another broker.
     Bookkeeping,
 }
 
@@ -44,6 +43,7 @@ impl<'a> Layout<'a> {
         match key_type {
             KeyType::SortedSet if is_lease_bookkeeping(key) => Some(Self::Bookkeeping),
             KeyType::SortedSet => key.strip_suffix(DELAYED_SUFFIX).map(Self::Queue),
+            KeyType::List if is_batch_copy(key) => Some(Self::Bookkeeping),
             KeyType::List => Lease::parse(key)
                 .map(Self::Lease)
                 .or(key.contains(':').then_some(Self::Queue(key))),

@@ -3,24 +3,34 @@
 -- client output buffer limit.
 --
 -- KEYS[1]  the queue
--- KEYS[2]  a new key for the copy. Core's ACL lacks RPOP, so we first move the messages there
--- Next     the *parts*: either no keys, or a new one for each message
--- The rest the previous copy's keys, or one that doesn't exist. Deleting them lets the rest of the
---          script run on a full Redis
+-- KEYS[2]  a new key for the copy
+-- KEYS[3]  the previous copy, or a key that doesn't exist. Deleting it lets the rest of the script
+--          run on a full Redis
 -- ARGV[1]  the maximum number of messages
 -- ARGV[2]  the byte limit
--- ARGV[3]  the copy's lifetime, in milliseconds
--- ARGV[4]  the number of parts
--- Returns  the packets, oldest first
+-- ARGV[3]  the lifetime of a string, in milliseconds
+-- ARGV[4]  the copy's type: `list` or `string`
+-- Returns  the packets, oldest first, if the copy is a string. The caller reads a list itself
 local queue, copy = KEYS[1], KEYS[2]
-local count, room, parts = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[4])
-local pack, taken = cmsgpack.pack, {}
+local count, room, is_list = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[4] == 'list'
+local allows, pack, taken = redis.acl_check_cmd, cmsgpack.pack, {}
 
-redis.call('DEL', unpack(KEYS, 3 + parts))
+redis.call('DEL', KEYS[3])
 -- The key only exists if the reader has given up on this read. Unlike EXISTS, this also fails
 -- before we pop anything if the ACL forbids SET.
-if redis.call('SET', copy, '', 'PX', ARGV[3], 'XX') then return taken end
-while #taken < count do
+if redis.call('SET', copy, '', 'PX', ARGV[3], 'XX') then return {} end
+
+-- Lua hashes every byte that it's given, so it's cheaper to copy a few batches and keep one.
+if is_list and redis.call('LLEN', queue) <= 8 * count and allows('MEMORY', 'USAGE', queue)
+  and allows('COPY', queue, copy) and allows('LTRIM', queue, 0, 0)
+  and (redis.call('MEMORY', 'USAGE', queue, 'SAMPLES', 0) or 0) <= room then
+  redis.call('COPY', queue, copy)
+  redis.call('LTRIM', copy, -count, -1)
+  redis.call('LTRIM', queue, 0, -count - 1)
+  return {}
+end
+
+for position = 1, count do
   local packet = redis.call('LMOVE', queue, copy, 'RIGHT', 'LEFT')
   if not packet then break end
   room = room - #packet
@@ -28,8 +38,7 @@ while #taken < count do
     redis.call('LMOVE', copy, queue, 'LEFT', 'RIGHT')
     break
   end
-  taken[#taken + 1] = packet
-  if parts > 0 then redis.call('SET', KEYS[2 + #taken], packet, 'PX', ARGV[3]) end
+  if not is_list then taken[position] = packet end
 end
-if #taken > 0 then redis.call('SET', copy, pack(parts > 0 and {} or taken), 'PX', ARGV[3]) end
+if #taken > 0 then redis.call('SET', copy, pack(taken), 'PX', ARGV[3]) end
 return taken

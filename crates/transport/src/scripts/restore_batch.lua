@@ -3,21 +3,21 @@
 --
 -- KEYS     the same as for that script, which may never have deleted the previous copy
 -- ARGV[1]  the empty string's lifetime, in milliseconds
--- ARGV[2]  the number of parts
 -- Returns  how many messages went back
-local parts = tonumber(ARGV[2])
+local queue, copy = KEYS[1], KEYS[2]
 
-redis.call('DEL', unpack(KEYS, 3 + parts))
-local copy = redis.call('SET', KEYS[2], '', 'PX', ARGV[1], 'GET')
-if not copy or copy == '' then return 0 end
-
-local packets = cmsgpack.unpack(copy)
--- Core's ACL lacks GETDEL and RPUSH.
-for part = 3, 2 + parts do
-  packets[#packets + 1] = redis.call('SET', KEYS[part], '', 'PX', 1, 'GET') or nil
+redis.call('DEL', KEYS[3])
+-- Core's ACL lacks TYPE and RPUSH.
+local length = redis.pcall('LLEN', copy)
+if type(length) == 'number' then
+  for _ = 1, length do redis.call('LMOVE', copy, queue, 'LEFT', 'RIGHT') end
 end
+local packed = redis.call('SET', copy, '', 'PX', ARGV[1], 'GET')
+if not packed or packed == '' then return tonumber(length) or 0 end
+
+local packets = cmsgpack.unpack(packed)
 for position = #packets, 1, -1 do
-  redis.call('LPUSH', KEYS[1], packets[position])
-  redis.call('LMOVE', KEYS[1], KEYS[1], 'LEFT', 'RIGHT')
+  redis.call('LPUSH', queue, packets[position])
+  redis.call('LMOVE', queue, queue, 'LEFT', 'RIGHT')
 end
 return #packets

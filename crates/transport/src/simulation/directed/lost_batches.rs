@@ -151,6 +151,40 @@ fn reader_keeps_one_copy_and_none_once_it_is_idle_or_closed() {
 }
 
 #[test]
+fn list_copy_only_gets_its_ttl_once_it_has_been_read_and_expires_without_its_reader() {
+    let mut fleet = reading(QUEUE);
+    let commands = fleet.brokers[0].commands.take();
+    let names = commands.iter().filter(|line| line.contains(":batch-copy"));
+    let names = Vec::from_iter(names.filter_map(|line| line.split(' ').next()));
+    assert!(names.ends_with(&["EVAL", "LRANGE", "PEXPIRE"]), "{names:?}");
+
+    fleet.brokers[0].server.ignore_connections("");
+    fleet.brokers[0].reject("EVAL", "BUSY Redis is busy running a script");
+    fleet.run(310_000);
+    let copy = commands.iter().rfind(|line| line.starts_with("PEXPIRE"));
+    let copy = copy.unwrap().split(' ').nth(1).unwrap();
+    assert!(fleet.brokers[0].list(copy).is_empty());
+}
+
+#[test]
+fn refusing_a_list_copy_in_mid_backlog_loses_nothing_and_stops_further_attempts() {
+    for queue in [QUEUE, REPLY_QUEUE] {
+        for name in ["LRANGE", "PEXPIRE"] {
+            for error in ["NOPERM this user has no permissions", "ERR disabled"] {
+                let mut fleet = reading(queue);
+                fleet.brokers[0].commands.take();
+                fleet.brokers[0].reject(name, error);
+                assert_eq!(finish(&mut fleet), 0, "{name} on {queue}");
+                let commands = fleet.brokers[0].commands.take();
+                let attempts = commands.iter().filter(|line| line.starts_with(name));
+                assert_eq!(attempts.count(), 1);
+                assert_eq!(fleet.logged(LogCode::PopUnanswered), 0);
+            }
+        }
+    }
+}
+
+#[test]
 fn reader_that_stops_during_a_stall_leaves_its_restore_behind_the_pop() {
     let mut fleet = reading(QUEUE);
     lose_reply(&mut fleet, QUEUE);

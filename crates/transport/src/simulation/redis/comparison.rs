@@ -211,10 +211,11 @@ fn random_command(random: &mut Rng) -> Cmd {
     let [end, other_end] = [(); 2].map(|()| pick(&["LEFT", "RIGHT"]));
     let [copy, other_copy] = [(); 2].map(|()| pick(&["q:1:batch-copy", "q:2:batch-copy"]));
     let condition = pick(&["NX", "XX"]);
+    let (kind, room) = (pick(&["list", "string"]), pick(&["9", "100000"]));
     let [small, other_small] = [(); 2].map(|()| random.i32(-3..4));
     let count = random.u8(1..4);
     let [dead_letter, move_leases, relist, renew, retry, unlist] = SCRIPTS;
-    match random.u8(..34) {
+    match random.u8(..35) {
         0..3 => command("LPUSH", (list, packet, other_packet)),
         3 => command("RPUSH", (list, packet, other_packet)),
         4 => PUSH_FRONT.eval(
@@ -260,8 +261,12 @@ fn random_command(random: &mut Rng) -> Cmd {
         20 => FORCE_REPLIES.eval((list, "q:never-written"), (packet, other_packet)),
         21 if random.bool() => NEXT_DUE.eval("q:delayed", small),
         21 => MOVE_DUE.eval(("q:delayed", list), small),
-        22 if random.bool() => POP_MORE.eval((list, copy, other_copy), (count, 9, 3_600_000, 0)),
-        22 => RESTORE_BATCH.eval((list, copy, "q:never-written"), (3_600_000, 0)),
+        22 if random.bool() => {
+            POP_MORE.eval((list, copy, other_copy), (count, room, 3_600_000, kind))
+        }
+        22 => RESTORE_BATCH.eval((list, copy, "q:never-written"), 3_600_000),
+        34 if random.bool() => command("LRANGE", (copy, 0, -1)),
+        34 => command("PEXPIRE", (copy, 3_600_000)),
         30 => FIND_STRANDED.eval((list, "q:never-written"), (packet, other_packet)),
         31 => REMOVE_STRANDED.eval((list, "q:recent-removal"), (packet, other_packet)),
         23 => POSITIONS.eval(

@@ -11,6 +11,9 @@ use crate::client::resp::Reply;
 const CORE_ACL: &str = "LPUSH BRPOP BLMOVE LMOVE LLEN DEL EXISTS SET SETNX ZADD ZRANGEBYSCORE ZREMRANGEBYSCORE \
     EVALSHA EVAL PUBLISH SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE SCAN INFO QUIT";
 
+/// Roughly what `MEMORY USAGE` adds to a short list's contents.
+const LIST_OVERHEAD: usize = 50;
+
 /// An error reply.
 type Rejection = &'static str;
 
@@ -32,6 +35,8 @@ pub(in crate::simulation) enum Value {
 #[derive(Clone, Default)]
 pub(in crate::simulation) struct Database {
     keys: BTreeMap<Bytes, Value>,
+    /// The lists that have a TTL, and when they expire.
+    list_expiries: BTreeMap<Bytes, Duration>,
     /// Whether the server has reached `maxmemory`.
     pub(in crate::simulation) is_full: bool,
     /// The current time, used to expire keys.
@@ -39,12 +44,14 @@ pub(in crate::simulation) struct Database {
 }
 
 impl Database {
-    /// Returns the key and length of every list and sorted set.
+    /// Returns the key and length of every list and sorted set that has no TTL.
     pub(in crate::simulation) fn collections(&self) -> Vec<(String, usize)> {
         let lengths = self
             .keys
             .iter()
-            .filter(|(_, value)| !matches!(value, Value::Hash(_)))
+            .filter(|(key, value)| {
+                !matches!(value, Value::Hash(_)) && !self.list_expiries.contains_key(*key)
+            })
             .filter_map(|(key, value)| Some((key, length(value)?)));
         lengths
             .map(|(key, length)| (String::from_utf8_lossy(key).into_owned(), length))
@@ -59,12 +66,14 @@ impl Database {
     }
 
     pub(in crate::simulation) fn remove(&mut self, key: &[u8]) -> Option<Value> {
-        self.has(key).then(|| self.keys.remove(key)).flatten()
+        let value = self.has(key).then(|| self.keys.remove(key)).flatten();
+        self.list_expiries.remove(key);
+        value
     }
 
     pub(super) fn elements(&self, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
         let lists = self.keys.iter().filter_map(|(key, value)| match value {
-            Value::List(list) if is_wanted(key) => Some(list),
+            Value::List(list) if is_wanted(key) && self.has(key) => Some(list),
             _ => None,
         });
         lists.flatten().cloned().collect()
@@ -81,7 +90,7 @@ impl Database {
     pub(super) fn has(&self, key: &[u8]) -> bool {
         match self.keys.get(key) {
             Some(Value::String { expires_at, .. }) => *expires_at > self.now,
-            value => value.is_some(),
+            value => value.is_some() && self.list_expiries.get(key).is_none_or(|at| *at > self.now),
         }
     }
 
@@ -98,7 +107,7 @@ impl Database {
         // Redis deletes lists, sets and hashes when they become empty.
         for key in request.iter().skip(1).take(2) {
             if self.keys.get(key).and_then(length) == Some(0) {
-                self.keys.remove(key);
+                self.remove(key);
             }
         }
         reply.unwrap_or_else(|rejection| Reply::Error(rejection.into()))
@@ -159,6 +168,30 @@ impl Database {
                 let index = list.iter().position(|element| *element == args[2]);
                 count(index.and_then(|index| list.remove(index)).iter().len())
             }
+            b"LTRIM" => {
+                let list = self.list(key)?;
+                *list = range(list, &args[1], &args[2]);
+                ok()
+            }
+            b"COPY" => {
+                let value = self.keys.get(key).cloned();
+                let value = value.filter(|_| self.has(key) && !self.has(&args[1]));
+                let copy = value.map(|value| self.entry(&args[1], value));
+                count(copy.iter().len())
+            }
+            b"MEMORY" if !self.has(&args[1]) => Reply::Nil,
+            b"MEMORY" => {
+                count(LIST_OVERHEAD + self.list(&args[1])?.iter().map(Bytes::len).sum::<usize>())
+            }
+            b"PEXPIRE" if !self.has(key) => count(0),
+            b"PEXPIRE" => {
+                let at = self.now + Duration::from_millis(number(&args[1]) as u64);
+                match self.keys.get_mut(key) {
+                    Some(Value::String { expires_at, .. }) => *expires_at = at,
+                    _ => drop(self.list_expiries.insert(key.clone(), at)),
+                }
+                count(1)
+            }
             b"LRANGE" => bulk_strings(range(self.list(key)?, &args[1], &args[2])),
             b"ZADD" => count(add_members(self.sorted_set(key)?, &args[1..])),
             b"ZSCORE" => self
@@ -209,6 +242,7 @@ impl Database {
             _ => ok(),
         };
         let expires_at = self.now + Duration::from_millis(number(&options[1]) as u64);
+        self.list_expiries.remove(key);
         self.keys.insert(
             key.clone(),
             Value::String {
@@ -243,6 +277,7 @@ impl Database {
 
     fn entry(&mut self, key: &Bytes, empty: Value) -> &mut Value {
         if !self.has(key) {
+            self.list_expiries.remove(key);
             self.keys.insert(key.clone(), empty);
         }
         self.keys.get_mut(key).unwrap()
@@ -262,7 +297,7 @@ pub(super) fn is_in_core_acl(request: &[Bytes]) -> bool {
 pub(super) fn may_add_data(name: &[u8]) -> bool {
     matches!(
         name,
-        b"LPUSH" | b"RPUSH" | b"LMOVE" | b"BLMOVE" | b"SET" | b"ZADD" | b"HSET"
+        b"LPUSH" | b"RPUSH" | b"LMOVE" | b"BLMOVE" | b"SET" | b"ZADD" | b"HSET" | b"COPY"
     )
 }
 
@@ -270,7 +305,14 @@ pub(super) fn is_write(name: &[u8]) -> bool {
     may_add_data(name)
         || matches!(
             name,
-            b"DEL" | b"HDEL" | b"LREM" | b"RPOP" | b"BRPOP" | b"ZREMRANGEBYSCORE"
+            b"DEL"
+                | b"HDEL"
+                | b"LREM"
+                | b"LTRIM"
+                | b"PEXPIRE"
+                | b"RPOP"
+                | b"BRPOP"
+                | b"ZREMRANGEBYSCORE"
         )
 }
 

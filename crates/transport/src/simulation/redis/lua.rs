@@ -44,7 +44,11 @@ impl Scripts {
                 .digest()
                 .to_string())
         };
+        let allows = move |_: &Lua, args: Variadic<Value>| {
+            Ok(!has_core_acl || is_in_core_acl(&Vec::from_iter(args.iter().map(to_argument))))
+        };
         let functions = [
+            ("acl_check_cmd", lua.create_function(allows).unwrap()),
             ("call", lua.create_function(call).unwrap()),
             ("sha1hex", lua.create_function(sha1hex).unwrap()),
         ];

@@ -8,8 +8,8 @@ use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::leases::SCRIPTS;
 use crate::scripts::{
-    FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, NEXT_DUE, POP_MORE, POSITIONS, PUSH_FRONT,
-    REMOVE_STRANDED, RESTORE_BATCH,
+    ALLOWS_LIST_COPY, FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, NEXT_DUE, POP_MORE,
+    POSITIONS, PUSH_FRONT, REMOVE_STRANDED, RESTORE_BATCH,
 };
 
 const REASON: &str = r#"{"cause":"crash"}"#;
@@ -104,38 +104,79 @@ fn next_due_returns_the_earliest_score_without_its_packet() {
 
 #[test]
 fn pop_more_takes_the_oldest_messages_up_to_either_limit() {
-    let fixture = Fixture::start();
-    let mut redis = fixture.connect();
-    redis.call("LPUSH", ("q", "a", "b", "c", "d", "e"));
+    // The last byte limit is more than the whole queue takes up in Redis.
+    for (kind, room) in [("string", 20), ("list", 20), ("list", 10_000)] {
+        let fixture = Fixture::start();
+        let mut redis = fixture.connect();
+        redis.call("LPUSH", ("q", "a", "b", "c", "d", "e"));
 
-    let reads = [
-        (2, 99, "[a b]"),
-        (99, 2, "[c d]"),
-        (99, 0, "[]"),
-        (99, 99, "[e]"),
-        (99, 99, "[]"),
-    ];
-    for (copy, (count, bytes, reply)) in (1..).zip(reads) {
-        let pop = POP_MORE.eval(("q", copy, copy - 1), (count, bytes, 60_000, 0));
-        assert_eq!(redis.run_while_full(&pop), reply);
+        let reads = [
+            (2, room, "[a b]"),
+            (99, 2, "[c d]"),
+            (99, 0, "[]"),
+            (99, room, "[e]"),
+            (99, room, "[]"),
+        ];
+        for (copy, (count, bytes, batch)) in (1..).zip(reads) {
+            let pop = POP_MORE.eval(("q", copy, copy - 1), (count, bytes, 60_000, kind));
+            let mut reply = redis.run_while_full(&pop);
+            if kind == "list" {
+                assert_eq!(reply, "[]");
+                reply = redis.call("SORT", (copy, "BY", "nosort", "DESC"));
+            }
+            assert_eq!(reply, batch);
+        }
+        assert_eq!(redis.call("KEYS", "*"), "[]");
     }
-    assert_eq!(redis.call("KEYS", "*"), "[]");
+}
+
+#[test]
+fn pop_more_only_passes_packets_through_lua_if_the_queue_is_long_or_the_acl_requires_it() {
+    for (length, rule, moves) in [
+        (16, "+ping", false),
+        (17, "+ping", true),
+        (16, "-memory", true),
+        (16, "-copy", true),
+        (16, "-ltrim", true),
+    ] {
+        let fixture = Fixture::start();
+        let mut redis = fixture.connect();
+        redis.call("LPUSH", ("q", Vec::from_iter(0..length)));
+        redis.call("ACL", ("SETUSER", "default", rule));
+
+        redis.run(&POP_MORE.eval(("q", "copy", "old"), (2, 10_000, 60_000, "list")));
+        assert_eq!(redis.list("copy"), "[1 0]");
+        assert_eq!(redis.call("LLEN", "q"), (length - 2).to_string());
+        assert_eq!(redis.call("INFO", "commandstats").contains("lmove"), moves);
+        assert_eq!(redis.call("ACL", "LOG"), "[]");
+    }
+}
+
+#[test]
+fn allows_list_copy_checks_the_acl_without_causing_an_error() {
+    for rule in ["-lrange", "-pexpire", "-llen"] {
+        let fixture = Fixture::start();
+        let mut redis = fixture.connect();
+        let check = ALLOWS_LIST_COPY.eval("copy", &[0; 0]);
+        assert_eq!(redis.run_while_full(&check), "1");
+        redis.call("ACL", ("SETUSER", "default", rule));
+        assert_eq!(redis.run(&check), "Nil");
+        assert_eq!(redis.call("ACL", "LOG"), "[]");
+    }
 }
 
 #[test]
 fn restore_batch_puts_a_batch_back_once_and_in_order_or_cancels_its_pop() {
-    for parts in [&[][..], &["1", "2", "3"]] {
+    for (kind, room, ttl) in [("string", 9, "60"), ("list", 9, "-1"), ("list", 9999, "-1")] {
         let fixture = Fixture::start();
         let mut redis = fixture.connect();
-        let pop = |copy| POP_MORE.eval(("q", copy, parts, "scratch"), (3, 99, 60_000, parts.len()));
-        let restore =
-            |copy| RESTORE_BATCH.eval(("q", copy, parts, "scratch"), (30_000, parts.len()));
+        let pop = |copy| POP_MORE.eval(("q", copy, "scratch"), (3, room, 60_000, kind));
+        let restore = |copy| RESTORE_BATCH.eval(("q", copy, "scratch"), 30_000);
         redis.call("LPUSH", ("q", "a", "", "c", "d"));
 
-        assert_eq!(redis.run_while_full(&pop("early")), "[a  c]");
-        for key in ["early"].iter().chain(parts) {
-            assert_eq!(redis.call("TTL", key), "60");
-        }
+        redis.run_while_full(&pop("early"));
+        assert_eq!(redis.list("q"), "[d]");
+        assert_eq!(redis.call("TTL", "early"), ttl);
         for count in ["3", "0"] {
             assert_eq!(redis.run_while_full(&restore("early")), count);
         }
@@ -144,21 +185,6 @@ fn restore_batch_puts_a_batch_back_once_and_in_order_or_cancels_its_pop() {
         assert_eq!(redis.run(&pop("late")), "[]");
         assert_eq!(redis.list("q"), "[d c  a]");
     }
-}
-
-#[test]
-fn restore_batch_skips_the_parts_that_a_short_batch_left_unused() {
-    let fixture = Fixture::start();
-    let mut redis = fixture.connect();
-    let copy = ["copy", "1", "2", "3"];
-    redis.call("LPUSH", ("q", "a", "b"));
-
-    redis.run(&POP_MORE.eval(("q", &copy, "scratch"), (3, 99, 60_000, 3)));
-    assert_eq!(
-        redis.run(&RESTORE_BATCH.eval(("q", &copy, "scratch"), (1, 3))),
-        "2"
-    );
-    assert_eq!(redis.list("q"), "[b a]");
 }
 
 #[test]

@@ -5,6 +5,10 @@
 //! back to the front of the queue. Only the plain pops are at risk, as in core: a batch's first
 //! message, or both messages in a batch of two.
 //!
+//! In a burst, the copy is a *list*, which the reader fetches with a plain command. That keeps the
+//! packets out of the AOF, and usually out of Lua. Otherwise, the script returns the packets and
+//! packs them into a *string*, which takes fewer commands, and only those in core's ACL.
+//!
 //! The old connection may still be working, so two rules prevent repeats and losses:
 //!
 //! - If the script's *reply* is late, the reader ignores it once the restore has begun.
@@ -18,6 +22,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use imqueue_redis::RedisErrorKind::Other;
 use imqueue_redis::keys::{batch_copy_key, scratch_key};
 use redis::Cmd;
 use tracing::debug;
@@ -28,52 +33,93 @@ use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::receiver::{Link, Receiver};
-use crate::scripts::{POP_MORE, RESTORE_BATCH};
+use crate::scripts::{ALLOWS_LIST_COPY, POP_MORE, RESTORE_BATCH};
 use crate::system::random;
+use crate::tasks::delivery::Deliverer;
 use crate::tasks::put_back::{MARKER_TTL_MS, PutBack, RETRY_TIME};
 
 /// How long a copy lasts if its reader can't reach the broker. Only a process that's killed during a
 /// backlog leaves one behind.
 const COPY_TTL: Duration = RETRY_TIME;
 
-/// Once messages are this large, each gets a key of its own. Lua hashes every byte of a new string,
-/// so packing them into one would double the cost of a read.
-const OWN_KEY_BYTES: usize = 2000;
-
 impl Reader {
-    /// Sends the script that pops up to `count` messages and replaces the last copy with theirs.
-    pub(super) fn send_pop_more(&mut self, count: usize) {
-        let queue = &*self.deliverer.receiver.queue;
-        let parts = count * usize::from(self.pacing.largest_bytes() >= OWN_KEY_BYTES);
-        let new = Vec::from_iter((0..=parts).map(|_| batch_copy_key(queue, random())));
-        let spent = self.spent_copy.take();
-        let spent = spent.unwrap_or_else(|| vec![scratch_key(queue)]);
-        let args = (
-            count,
-            self.granted.max_bytes(),
-            COPY_TTL.as_millis() as u64,
-            parts,
-        );
-        let script = POP_MORE.eval((queue, &new, &spent), args);
-        let keys = CopyKeys { new, spent };
-        self.watch.unanswered_copy.replace(Some(keys));
-        self.connection.send(&script);
+    /// Whether the last batch was large enough for the next copy to be a list.
+    fn is_in_burst(&self) -> bool {
+        self.pacing.last_batch.is_some_and(|batch| batch.count > 2)
     }
 
-    /// Returns that script's reply, but without its packets if they're already being restored.
-    pub(super) async fn receive_pop_more(&mut self) -> io::Result<Reply> {
-        let reply = self.reply(Duration::ZERO).await?;
+    /// Finds out whether copies can be lists, the first time that it matters.
+    pub(super) async fn check_list_copy(&mut self) -> io::Result<()> {
+        let link = Rc::clone(&self.deliverer.link);
+        if !self.has_leases && self.is_in_burst() && link.allows_list_copy.get().is_none() {
+            let key = batch_copy_key(&self.deliverer.receiver.queue, 0);
+            let reply = self.ask(&ALLOWS_LIST_COPY.eval(key, &[0; 0])).await?;
+            link.allows_list_copy.set(Some(reply == Reply::Integer(1)));
+        }
+        Ok(())
+    }
+
+    /// Sends the script that pops up to `count` messages and replaces the last copy with theirs.
+    /// Returns whether that's a list.
+    pub(super) fn send_pop_more(&mut self, count: usize) -> bool {
+        let Deliverer { receiver, link, .. } = &self.deliverer;
+        let is_list = self.is_in_burst() && link.allows_list_copy.get() == Some(true);
+        let (queue, ttl_ms) = (&*receiver.queue, COPY_TTL.as_millis() as u64);
+        let new = batch_copy_key(queue, random());
+        let spent = self.spent_copy.take().unwrap_or_else(|| scratch_key(queue));
+        let kind = if is_list { "list" } else { "string" };
+        let args = (count, self.granted.max_bytes(), ttl_ms, kind);
+        let script = POP_MORE.eval((queue, &new, &spent), args);
+        self.connection.send(&script);
+        if is_list {
+            self.connection.send(&command("LRANGE", (&new, 0, -1)));
+            // This comes last, because a full Redis may evict a key that has a TTL.
+            self.connection.send(&command("PEXPIRE", (&new, ttl_ms)));
+        }
+        let keys = CopyKeys { new, spent };
+        self.watch.unanswered_copy.replace(Some(keys));
+        is_list
+    }
+
+    /// Returns those packets, oldest first, or the script's error. There are no packets if they're
+    /// already being restored.
+    pub(super) async fn receive_pop_more(&mut self, is_list: bool) -> io::Result<Reply> {
+        let mut reply = self.reply(Duration::ZERO).await?;
+        if is_list {
+            reply = self.receive_list(reply).await?;
+        }
         let is_restored = self.is_restoring && self.reply(Duration::ZERO).await?.error().is_none();
         self.is_restoring = false;
         let copy = self.watch.unanswered_copy.take().map(|keys| keys.new);
         let is_ours = copy.is_some() && !is_restored;
         // After a restore, this deletes its marker, which isn't needed now that the script has run.
         self.spent_copy = copy.filter(|_| is_restored || !reply.items().is_empty());
-        Ok(if is_ours || reply.error().is_some() {
-            reply
-        } else {
-            Reply::Nil
+        Ok(match is_ours || reply.error().is_some() {
+            true => reply,
+            false => Reply::Nil,
         })
+    }
+
+    /// Fails if the script has filled a list that we can't read, so that it gets restored.
+    async fn receive_list(&mut self, script: Reply) -> io::Result<Reply> {
+        let list = self.reply(Duration::ZERO).await?;
+        let expiry = self.reply(Duration::ZERO).await?;
+        // The ACL may have changed, and providers disable commands in ways of their own.
+        let is_refusal = |reply: &Reply| reply.is_forbidden() || reply.is_error(Other);
+        if [&script, &list, &expiry].into_iter().any(is_refusal) {
+            self.deliverer.link.allows_list_copy.set(Some(false));
+        }
+        match list {
+            Reply::Array(mut packets) => {
+                packets.reverse();
+                Ok(Reply::Array(packets))
+            }
+            _ if script.error().is_some() => Ok(Reply::Nil),
+            list => {
+                self.watch.has_unleased_pop.set(false);
+                Err(io::Error::other(list.error().unwrap_or_default()))
+            }
+        }
     }
 
     /// Sends the restore behind the unanswered script, if there is one.
@@ -89,9 +135,9 @@ impl Reader {
 
     /// Deletes the last copy when there's no next read to do it. If this fails, the copy expires.
     pub(super) fn delete_spent_copy(&mut self) {
-        if let Some(keys) = self.spent_copy.take() {
+        if let Some(key) = self.spent_copy.take() {
             let broker = &self.deliverer.link.broker;
-            drop(broker.execute(&self.deliverer.context, &[command("DEL", keys)]));
+            drop(broker.execute(&self.deliverer.context, &[command("DEL", key)]));
         }
     }
 }
@@ -124,5 +170,5 @@ pub(super) fn restore_if_unanswered(
 }
 
 fn restore_command(queue: &str, CopyKeys { new, spent }: &CopyKeys) -> Cmd {
-    RESTORE_BATCH.eval((queue, new, spent), (MARKER_TTL_MS, new.len() - 1))
+    RESTORE_BATCH.eval((queue, new, spent), MARKER_TTL_MS)
 }

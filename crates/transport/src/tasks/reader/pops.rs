@@ -48,7 +48,7 @@ enum Target {
 enum Rest {
     None,
     Rpop,
-    Script,
+    Script { is_list: bool },
 }
 
 /// What has arrived of a pop's replies.
@@ -86,20 +86,25 @@ impl Reader {
     ) -> Pop {
         let uses_rpop = count == 2 && self.allows_rpop;
         let uses_script = count > 1 && !uses_rpop && self.pacing.allows_scripts;
-        if let Some(keys) = self.spent_copy.take_if(|_| !uses_script) {
-            self.connection.send_and_ignore(&command("DEL", keys));
+        if let Some(key) = self.spent_copy.take_if(|_| !uses_script) {
+            self.connection.send_and_ignore(&command("DEL", key));
         }
         if asks_length {
             let queue = &*self.deliverer.receiver.queue;
             self.connection.send(&command("LLEN", queue));
         }
         let target = if !self.has_leases {
-            let rest = match (uses_rpop, uses_script) {
-                (true, _) => Rest::Rpop,
-                (_, true) => Rest::Script,
-                _ => Rest::None,
+            self.send_first_unleased(block_time);
+            let rest = if uses_rpop {
+                let queue = &*self.deliverer.receiver.queue;
+                self.connection.send(&command("RPOP", (queue, 1)));
+                Rest::Rpop
+            } else if uses_script {
+                let is_list = self.send_pop_more(count - 1);
+                Rest::Script { is_list }
+            } else {
+                Rest::None
             };
-            self.send_unleased(count, rest, block_time);
             Target::Unleased(rest, PendingPop::new(&self.deliverer))
         } else if self.deliverer.receiver.is_reply_queue {
             Target::Replies(self.send_into_reply_key(count, block_time))
@@ -159,7 +164,7 @@ impl Reader {
         Ok(first.error().map(str::to_owned))
     }
 
-    fn send_unleased(&mut self, count: usize, rest: Rest, block_time: Duration) {
+    fn send_first_unleased(&mut self, block_time: Duration) {
         let queue = &*self.deliverer.receiver.queue;
         self.watch.has_unleased_pop.set(true);
         self.connection.send(&match block_time {
@@ -169,11 +174,6 @@ impl Reader {
                 (queue, block_time.max(SHORTEST_BLOCK_TIME).as_secs_f64()),
             ),
         });
-        match rest {
-            Rest::None => {}
-            Rest::Rpop => self.connection.send(&command("RPOP", (queue, 1))),
-            Rest::Script => self.send_pop_more(count - 1),
-        }
     }
 
     /// Returns the first message's reply.
@@ -191,7 +191,7 @@ impl Reader {
         let more = match rest {
             Rest::None => Reply::Nil,
             Rest::Rpop => self.reply(Duration::ZERO).await?,
-            Rest::Script => self.receive_pop_more().await?,
+            Rest::Script { is_list } => self.receive_pop_more(is_list).await?,
         };
         match rest {
             Rest::Rpop => self.allows_rpop &= !more.is_forbidden(),

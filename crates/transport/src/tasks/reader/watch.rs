@@ -35,10 +35,10 @@ pub(super) struct ReadWatch {
 
 /// The keys that one read works with.
 pub(super) struct CopyKeys {
-    /// The key for its batch's copy, followed by the keys of the copy's parts, if it has any.
-    pub(super) new: Vec<String>,
+    /// Its batch's copy.
+    pub(super) new: String,
     /// What it deletes.
-    pub(super) spent: Vec<String>,
+    pub(super) spent: String,
 }
 
 /// Resolves once the pending read is overdue by `time`. Incoming bytes extend the deadline.
