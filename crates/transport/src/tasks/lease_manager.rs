@@ -302,15 +302,20 @@ impl LeaseManager<'_> {
         commands.iter().for_each(|command| connection.send(command));
         let mut replies = Vec::new();
         let mut reply_bytes = 0;
-        while replies.len() < commands.len() {
+        // Checking the progress takes a system call, so don't do that for each reply.
+        loop {
             let before = connection.progress();
-            match timeout(self.silence_limit.get(), connection.reply()).await {
-                Ok(reply) => {
-                    let reply = reply?;
+            let collect = async {
+                while replies.len() < commands.len() {
+                    let reply = connection.reply().await?;
                     reply_bytes += reply.size();
                     connection.check_collected(reply_bytes)?;
                     replies.push(reply);
                 }
+                io::Result::Ok(())
+            };
+            match timeout(self.silence_limit.get(), collect).await {
+                Ok(result) => break result?,
                 Err(_) if connection.progress() == before => {
                     return Err(io::Error::other("no reply"));
                 }
