@@ -143,7 +143,9 @@ fn blocked_event_loop_requeues_every_pop_in_flight_in_order() {
             // Its last handler is the one that blocks.
             worker.fleet.run(2 * TICK);
             arrived = worker.fleet.transport.take_notifications().0;
-            let Some(Notification::Messages { batch, packets, .. }) = arrived.last() else {
+            let is_batch = |one: &&Notification| matches!(one, Notification::Messages { .. });
+            let Some(Notification::Messages { batch, packets, .. }) = arrived.iter().find(is_batch)
+            else {
                 panic!("no batch has arrived: {arrived:?}");
             };
             let start = |packet: &_| {
@@ -163,6 +165,21 @@ fn blocked_event_loop_requeues_every_pop_in_flight_in_order() {
         worker.finish();
         assert_eq!(worker.numbers(), Vec::from_iter(0..BACKLOG));
     }
+}
+
+#[test]
+fn next_batch_is_offered_while_the_event_loop_is_still_on_the_previous_one() {
+    let mut worker = Worker::pipelining();
+    worker.fleet.is_blocked = true;
+    worker.fleet.run(2 * TICK);
+    let arrived = worker.fleet.transport.take_notifications().0;
+    let batches = arrived.iter().filter_map(|one| match one {
+        Notification::Messages { batch, .. } => Some(*batch),
+        _ => None,
+    });
+    let may_start = |batch: &u64| worker.fleet.transport.start_next(*batch).is_some();
+    let batches = Vec::from_iter(batches);
+    assert_eq!(Vec::from_iter(batches.iter().map(may_start)), [true, false]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use redis::Cmd;
+use tokio::select;
 use tokio::time::{Instant, timeout};
 
 use super::Reader;
@@ -17,6 +18,9 @@ impl Reader {
     /// If the queue stops meanwhile, the process may exit before a stalled broker replies. So the
     /// messages that have no lease start going back without waiting for that.
     pub(super) async fn reply(&mut self, block_time: Duration) -> io::Result<Reply> {
+        if let Some(reply) = self.peeked.take() {
+            return Ok(reply);
+        }
         if self.has_leases {
             // The messages are safe in Redis, so don't keep waiting on an abandoned connection.
             let watch = Rc::clone(&self.watch);
@@ -41,6 +45,23 @@ impl Reader {
             self.settle_in_background();
         }
         self.watched_reply(block_time).await
+    }
+
+    /// Whether the event loop is done with the running batch before the next reply arrives.
+    pub(super) async fn is_dispatched_first(&mut self) -> io::Result<bool> {
+        let Some(dispatched) = self
+            .running
+            .as_ref()
+            .and_then(|(offer, _)| offer.dispatched())
+        else {
+            return Ok(false);
+        };
+        select! {
+            biased;
+            _ = dispatched => return Ok(true),
+            reply = self.reply(Duration::ZERO) => self.peeked = Some(reply?),
+        }
+        Ok(false)
     }
 
     fn settle_in_background(&mut self) {
