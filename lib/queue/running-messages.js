@@ -1,6 +1,7 @@
 'use strict';
 
 const { isReplyQueue } = require('./packet.js');
+const { ShortLivedMap } = require('../util/short-lived-map.js');
 
 /** @import { Transport } from '../transport/index.js' */
 
@@ -39,9 +40,9 @@ const MAX_TIMED_OUT = 10_000;
  * The running jobs, by the object that their handlers received. All queues share this, since a
  * handler may reschedule its job through a different queue object, such as a publisher.
  *
- * @type {WeakMap<any, RunningMessage>}
+ * @type {ShortLivedMap<unknown, RunningMessage>}
  */
-const jobsByBody = new WeakMap();
+const jobsByBody = new ShortLivedMap(new WeakMap());
 
 /**
  * Tracks a queue's unfinished messages, so that it can match replies to requests and wait for
@@ -53,9 +54,9 @@ class RunningMessages {
     /**
      * If a packet runs twice in this process, the newer run wins.
      *
-     * @type {Map<unknown, RunningMessage>}
+     * @type {ShortLivedMap<unknown, RunningMessage>}
      */
-    #byPacketId = new Map();
+    #byPacketId = new ShortLivedMap();
     /**
      * Messages whose handlers exceeded `handlerTimeout`, oldest first.
      *

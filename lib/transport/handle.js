@@ -3,7 +3,7 @@
 const { now, sleep, withTimeout } = require('../util/time.js');
 
 /** @import { Transport } from './index.js' */
-/** @typedef {ReturnType<Transport['hold']>} Release */
+/** @typedef {(closeTimeoutMs?: number) => Promise<void>} Release */
 /** @typedef {{ openedAt: number, release: Release, transport: Transport }} Open */
 
 /**
