@@ -183,14 +183,8 @@ class Observer extends EventEmitter {
         return known ? [known] : [...exact, `${prefix}-job:${name}`];
     }
 
-    /**
-     * Queries every broker for a queue's total of waiting, due and leased messages. This doesn't
-     * depend on the scan.
-     *
-     * @param {string} name
-     * @returns {Promise<number>} rejects with the reason if any part of the total is unknown
-     */
-    async countWork(name) {
+    /** Returns the keys that a request for this queue's work may read. */
+    #workKeysOf(/** @type {string} */ name) {
         const { prefix } = this.#settings;
         const candidates = this.keysOf(name);
         // Requests aren't authenticated, so only read a key outside our prefixes if it's a known
@@ -204,6 +198,18 @@ class Observer extends EventEmitter {
         if (keys.length < candidates.length && this.snapshot.unknown.length > 0) {
             throw new Error(this.snapshot.unknown[0]);
         }
+        return keys;
+    }
+
+    /**
+     * Queries every broker for each queue's total of waiting, due and leased messages. This doesn't
+     * depend on the scan.
+     *
+     * @param {string[]} names
+     * @returns {Promise<number[]>} rejects with the reason if any part of a total is unknown
+     */
+    async countWork(names) {
+        const keys = names.map(name => this.#workKeysOf(name));
 
         // Wait for each broker's first poll, which reveals whether it's a duplicate of another.
         await Promise.all(
@@ -228,7 +234,9 @@ class Observer extends EventEmitter {
         );
         // Wait for every broker even if one fails, so that callers can limit concurrent counts.
         await Promise.allSettled(counts);
-        return (await Promise.all(counts)).reduce((sum, count) => sum + count);
+        const byBroker = await Promise.all(counts);
+
+        return names.map((_, index) => byBroker.reduce((sum, totals) => sum + totals[index], 0));
     }
 
     /** How long to wait for a round of heartbeats. It's capped in case the interval is forged. */
