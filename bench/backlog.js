@@ -21,8 +21,11 @@ const { cpuTime } = require('./usage.js');
 const COMPARED = {
     'core alone': SUBJECTS['core alone'],
     'this package': SUBJECTS['this package'],
-    'with `concurrency: 1000`': { manager: { concurrency: 1000 } },
-    'with that and `atLeastOnce`': { manager: { atLeastOnce: true, concurrency: 1000 } },
+    'core alone, tuned': SUBJECTS['core alone, tuned'],
+    'this package, tuned': SUBJECTS['this package, tuned'],
+    'with `concurrency: 1000` and `atLeastOnce`': {
+        manager: { atLeastOnce: true, concurrency: 1000 },
+    },
 };
 const LEASES_EVERYTHING = { manager: { atLeastOnce: true, concurrency: 1_000_000 } };
 

@@ -7,7 +7,7 @@
 //   --rounds N   how many interleaved runs to take the median of. Default: 3
 //   --ms N       how long each load lasts. Default: 2000
 //
-// Takes about 13 minutes, plus any repeats (see steal.js). Exits with 1 if a target is missed.
+// Takes about 15 minutes, plus any repeats (see steal.js). Exits with 1 if a target is missed.
 
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
@@ -16,6 +16,7 @@ const { coreVersion } = require('../harness/imqueue.js');
 const { median } = require('../harness/helpers.js');
 const { countRequests } = require('../harness/info.js');
 const { mustFinish } = require('../harness/must-finish.js');
+const { TUNED } = require('../harness/queue-options.js');
 const { startDelayProxy } = require('./delay-proxy.js');
 const { readCounts } = require('./options.js');
 const { installPeers } = require('./peers/install.js');
@@ -29,33 +30,34 @@ const DEFAULTS = { ms: 2000, rounds: 3 };
 /** Core 2.x revokes active leases whenever this TTL elapses. */
 const SAFE_DELIVERY = { safeDelivery: true, safeDeliveryTtl: 300_000 };
 
-const [CORE, SAFE_CORE] = ['core alone', 'core with safeDelivery'];
+const [CORE, TUNED_CORE, SAFE_CORE] = ['core alone', 'core, tuned', 'core, tuned, safeDelivery'];
 const [NATS, JETSTREAM] = ['NATS', 'JetStream'];
-const [OURS, AT_LEAST_ONCE] = ['this package, no options', 'with atLeastOnce'];
+const [OURS, TUNED_OURS] = ['this package, no options', 'this package, tuned'];
+const AT_LEAST_ONCE = 'tuned, with atLeastOnce';
 /** The settings from "Limit a service" in docs/production.md. */
 const PRODUCTION = 'production settings';
-/** Reads calls in batches without leases. With no options, they're read at core's pace. */
-const HIGH_CONCURRENCY = 'with concurrency: 1000';
 
 const SUBJECTS = {
     [CORE]: {},
-    [SAFE_CORE]: { queue: SAFE_DELIVERY },
-    [NATS]: { nats: { usesJetStream: false } },
-    [JETSTREAM]: { nats: { usesJetStream: true } },
     [OURS]: { manager: {} },
-    [HIGH_CONCURRENCY]: { manager: { concurrency: 1000 } },
-    [AT_LEAST_ONCE]: { manager: { atLeastOnce: true } },
+    [TUNED_CORE]: { queue: TUNED },
+    [TUNED_OURS]: { manager: {}, queue: TUNED },
+    [SAFE_CORE]: { queue: { ...TUNED, ...SAFE_DELIVERY } },
+    [AT_LEAST_ONCE]: { manager: { atLeastOnce: true }, queue: TUNED },
     [PRODUCTION]: {
         manager: { concurrency: 50, atLeastOnce: true, skipLateCalls: true },
         queue: { callTimeout: 90_000 },
     },
+    [NATS]: { nats: { usesJetStream: false }, queue: TUNED },
+    [JETSTREAM]: { nats: { usesJetStream: true }, queue: TUNED },
 };
 
 const [BUSY, STEADY, QUIET] = ['256 in flight', '1,000 per second', '100 per second'];
+const NETWORK = '1 ms RTT, 256 in flight';
 
 /** Large payloads come last, so their garbage doesn't slow down the other loads. */
 const LOADS = {
-    '1 ms RTT, 256 in flight': { inFlight: 256, roundTripMs: 1 },
+    [NETWORK]: { inFlight: 256, roundTripMs: 1 },
     '1 ms RTT, 256 in flight, method waits 20 ms': { inFlight: 256, roundTripMs: 1, waitMs: 20 },
     '1 ms RTT, 16 in flight': { inFlight: 16, roundTripMs: 1 },
     '1 ms RTT, 1 in flight': { inFlight: 1, roundTripMs: 1 },
@@ -97,14 +99,16 @@ const ROWS = [
 
 /** The load, the figure, the subject, the subject to divide by, and the target. */
 const TARGETS = [
+    [NETWORK, 'rate', TUNED_OURS, TUNED_CORE, { min: 1.25 }],
+    [NETWORK, 'rate', AT_LEAST_ONCE, JETSTREAM, { min: 1 }],
     [BUSY, 'rate', OURS, CORE, { min: 0.9 }],
-    [BUSY, 'rate', HIGH_CONCURRENCY, CORE, { min: 5 }],
-    [BUSY, 'rate', HIGH_CONCURRENCY, NATS, { min: 1 }],
+    [BUSY, 'rate', TUNED_OURS, TUNED_CORE, { min: 1.25 }],
+    [BUSY, 'rate', TUNED_OURS, NATS, { min: 1 }],
     [BUSY, 'rate', AT_LEAST_ONCE, SAFE_CORE, { min: 3.5 }],
     [STEADY, 'cpu', AT_LEAST_ONCE, SAFE_CORE, { max: 1.1 }],
     [QUIET, 'commands', OURS, undefined, { max: 5 }],
     [QUIET, 'commands', AT_LEAST_ONCE, undefined, { max: 10 }],
-    ['16 in flight', 'rate', HIGH_CONCURRENCY, NATS, { min: 0.8 }],
+    ['16 in flight', 'rate', TUNED_OURS, NATS, { min: 0.8 }],
     ['1 in flight', 'latency', OURS, CORE, { max: 1.2 }],
 ];
 
@@ -152,7 +156,6 @@ async function measure(name, ms, roundTripMs) {
 
 function report(runs) {
     const runsOf = (name, load) => runs[name].map(round => round[load]);
-    const middle = (name, load, figure) => median(runsOf(name, load).map(run => run[figure]));
 
     printHeader(['load', 'metric', ...Object.keys(runs)]);
     for (const [load, figure] of ROWS) {
@@ -163,7 +166,10 @@ function report(runs) {
     reportSteal(runs);
     console.log();
     for (const [load, figure, name, control, target] of TARGETS) {
-        const value = middle(name, load, figure) / (control ? middle(control, load, figure) : 1);
+        // Compare each run with the control's from the same round.
+        const ratio = (run, round) =>
+            run[figure] / (control ? runs[control][round][load][figure] : 1);
+        const value = median(runsOf(name, load).map(ratio));
         const against = control ? ` vs. ${control}` : '';
 
         judge(`${load}, ${FIGURES[figure]}: ${name}${against}`, value, target);

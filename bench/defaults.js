@@ -1,7 +1,7 @@
 'use strict';
 
 // Measures what the safe defaults cost in jobs per second, on three brokers. Needs `cc` on the PATH.
-// Exits with 1 if the default reads a backlog at less than 0.9 of core's rate.
+// Exits with 1 if we read a backlog at less than 0.9 of core's rate with the same options.
 //
 //   --rounds N   how many interleaved runs to take the median of. Default: 7
 //   --ms N       how long each load lasts. Default: 1500
@@ -12,6 +12,7 @@ const { CommandProcess } = require('../harness/command-process.js');
 const { median, times } = require('../harness/helpers.js');
 const { coreVersion } = require('../harness/imqueue.js');
 const { mustFinish } = require('../harness/must-finish.js');
+const { TUNED } = require('../harness/queue-options.js');
 const { startDelayProxy } = require('./delay-proxy.js');
 const { readCounts } = require('./options.js');
 const { describeRuns, judge, printHeader, printRow } = require('./report.js');
@@ -20,6 +21,8 @@ const { repeatIfDisturbed } = require('./steal.js');
 const SUBJECTS = {
     'core alone': {},
     'this package': { manager: {} },
+    'core, tuned': { queue: TUNED },
+    'this package, tuned': { manager: {}, queue: TUNED },
     'with `concurrency: 100`': { manager: { concurrency: 100 } },
 };
 
@@ -84,9 +87,10 @@ async function main() {
         }
         printRow([load.title, ...runs.map(results => describeRuns(results, 'rate'))]);
         if (!load.burst) {
-            const [core, ours] = runs;
+            const ratio = (core, ours) => median(ours.map(({ rate }, at) => rate / core[at].rate));
 
-            ratios.push([load.title, median(ours.map(({ rate }, at) => rate / core[at].rate))]);
+            ratios.push([load.title, ratio(runs[0], runs[1])]);
+            ratios.push([`${load.title}, tuned`, ratio(runs[2], runs[3])]);
         }
     }
     console.log();

@@ -53,15 +53,11 @@ const connect = system === 'nats' ? connectToNats : connectToRedis;
 
 serveCommands({
     async subscribe() {
-        let newest = 0;
+        const seen = new Set();
+        const { subscribe } = await connect();
 
-        // Core delivers one copy per broker, so only count the first.
-        await (
-            await connect()
-        ).subscribe(({ number }) => {
-            received += Number(number > newest);
-            newest = Math.max(newest, number);
-        });
+        // Before 3.9, core delivers one copy per broker. Since then, it delivers them out of order.
+        await subscribe(({ number }) => (received = seen.add(number).size));
     },
 
     /** Resolves with the events received per second. */

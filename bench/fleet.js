@@ -9,6 +9,8 @@
 //   --processes N   processes to run them in. Default: 1. Core shares writers within a process, so
 //                   its connection count is only realistic with one process per manager
 //   --seconds N     how long to measure. Default: 20
+//
+// The managers start one after another, and compete with the idle work of those before them.
 
 const { sum } = require('../harness/helpers.js');
 const { readInfo } = require('../harness/info.js');
@@ -24,7 +26,12 @@ const { SUBJECTS } = require('../harness/queue-options.js');
 const { countCommands, cpuTime } = require('./usage.js');
 
 const DEFAULTS = { brokers: 20, clients: 3, managers: 100, processes: 1, seconds: 20 };
-const COMPARED = ['core alone', 'this package', 'this package, with `atLeastOnce`'];
+const COMPARED = [
+    'core alone',
+    'core alone, tuned',
+    'this package',
+    'this package, with `atLeastOnce`',
+];
 
 /** How long to wait for a broker's readers once all queues have started. */
 const READERS_TIMEOUT_MS = 120_000;
@@ -82,7 +89,7 @@ function waitForReaders(broker, count) {
         const clients = await broker.call('CLIENT', 'LIST');
 
         clients
-            .match(/^id=\d+(?=.*:reader:.* cmd=(b?rpop|b?lmove))/gm)
+            .match(/^id=\d+(?=.*:reader:.* cmd=(b?rpop|b?lmove|blmpop))/gm)
             ?.forEach(id => seen.add(id));
         return seen.size >= count;
     }, READERS_TIMEOUT_MS);
@@ -133,7 +140,7 @@ async function main() {
     console.log(`Core ${coreVersion}, Node.js ${process.version}, ${flags.join(' ')}\n`);
     printHeader([
         'setup',
-        'startup (s)',
+        'startup of all (s)',
         'connections per broker',
         'commands per second per broker',
         'CPU per broker (%)',

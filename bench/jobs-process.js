@@ -4,7 +4,7 @@
 
 const { serveCommands } = require('../harness/command-process.js');
 const { median } = require('../harness/helpers.js');
-const { queueOptions } = require('../harness/queue-options.js');
+const { TUNED, queueOptions } = require('../harness/queue-options.js');
 const { monotonicNow, sleep } = require('../harness/wait.js');
 
 const QUEUE = 'Jobs';
@@ -41,8 +41,8 @@ function imqueue(subject) {
 
             async function storeBatch(jobs) {
                 await Promise.all(jobs.map(job => queue.send(QUEUE, job)));
-                // Core can't wait for a confirmation.
-                await manager?.flush();
+                // Before 3.13, core can't wait for a confirmation.
+                await (manager ?? queue).flush?.();
             }
 
             return jobs =>
@@ -58,9 +58,11 @@ function imqueue(subject) {
  * one that stops the worker.
  */
 const SYSTEMS = {
-    core: () => imqueue({ safeDelivery: true }),
+    core: () => imqueue({ queue: TUNED, safeDelivery: true }),
     defaults: () => imqueue({ manager: {} }),
     ours: () => imqueue({ manager: { atLeastOnce: true, concurrency: inFlight } }),
+    tuned: () => imqueue({ manager: {}, queue: TUNED }),
+    tunedCore: () => imqueue({ queue: TUNED }),
     bullmq(bullmq = require('./peers/bullmq.js')) {
         return {
             createProducer: () => bullmq.createProducer(port, QUEUE),

@@ -84,8 +84,8 @@ async function measure(system, load, ms) {
         return await repeatIfDisturbed(async () => ({
             ...(await flood(count)),
             wait: load.isTimed ? await waitAtLightLoad() : undefined,
-            // Core can't tell when a job has been stored.
-            storeTime: load.isTimed && system !== 'core' ? await timeToStore() : undefined,
+            // Core can't tell whether a job has been stored.
+            storeTime: load.isTimed && !/core/i.test(system) ? await timeToStore() : undefined,
             backlogRate: await drainBacklog(count),
         }));
     } finally {

@@ -22,10 +22,12 @@ const SYSTEMS = {
     bullmq: 'BullMQ',
     defaults: 'this package, with no options',
     core: 'core with safeDelivery',
+    tuned: 'this package, tuned, no leases',
+    tunedCore: 'core, tuned, no leases',
 };
 
-/** These read one job at a time, so they only run with the usual number in flight. */
-const UNLIMITED = new Set(['defaults', 'core']);
+/** These have no limit, so they only run with the usual number in flight. */
+const UNLIMITED = new Set(['defaults', 'core', 'tuned', 'tunedCore']);
 
 const USUAL = { brokers: 1, bytes: 200, inFlight: 200, isTimed: false, roundTripMs: 1 };
 const [NETWORK, LOOPBACK] = ['1 ms RTT, 200 in flight', 'loopback, 200 in flight'];

@@ -6,6 +6,7 @@ const { silentLogger } = require('../harness/helpers.js');
 const { RustUDPClusterManager } = require('../index.js');
 const { serveCommands } = require('../harness/command-process.js');
 const { core } = require('../harness/imqueue.js');
+const { TUNED } = require('../harness/queue-options.js');
 const { monotonicNow, sleep } = require('../harness/wait.js');
 
 const MESSAGE = { text: 'x'.repeat(100) };
@@ -13,6 +14,7 @@ const MESSAGE = { text: 'x'.repeat(100) };
 const name = `Bench${process.pid}`;
 const manager = new RustUDPClusterManager({ ...JSON.parse(process.argv[2]), logger: silentLogger });
 const queue = new core.ClusteredRedisQueue(name, {
+    ...TUNED,
     clusterManagers: [manager],
     logger: silentLogger,
 });

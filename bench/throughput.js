@@ -26,10 +26,10 @@ const FLEETS = {
     8: Array(8).fill(SHARE),
     [WEAK]: [SHARE, SHARE, SHARE / 5],
 };
-/** Jobs are only read in batches with `concurrency`. */
+/** The queue is tuned in all of them. */
 const SUBJECTS = {
     discoveryOnly: { discoveryOnly: true },
-    'this package': { concurrency: 1000 },
+    'this package': {},
     'with atLeastOnce': { atLeastOnce: true, concurrency: 1000 },
 };
 

@@ -11,7 +11,7 @@ const { once } = require('node:events');
 const { promisify } = require('node:util');
 
 const ensureRedis = require('../lib/testing/ensure-redis.js');
-const { DEAD_SUFFIX } = require('../lib/cli/fleet/keys.js');
+const { DEAD_SUFFIX, REASONS_SUFFIX } = require('../lib/cli/fleet/keys.js');
 const { serveProbes } = require('../lib/probes/index.js');
 const { startFleet } = require('../lib/testing/index.js');
 const { freePort } = require('../lib/testing/ports.js');
@@ -29,13 +29,23 @@ const LETTERS_PER_QUEUE = 10;
 /** The dashboard keeps a page until its next poll. */
 const CACHE_EXPIRY_MS = 1500;
 
-/** Replaces the dead letters of the queue `Failed`, which has no consumer. */
+/** Replaces the dead letters and reasons of the queue `Failed`, which has no consumer. */
 function addDeadLetters(/** @type {{ call: Function }} */ broker, /** @type {number} */ count) {
-    const script = `redis.call('DEL', KEYS[1], KEYS[2])
-        for id = 1, ARGV[1] do redis.call('LPUSH', KEYS[2], ARGV[2]:format(id)) end`;
+    const script = `redis.call('DEL', unpack(KEYS))
+        for id = 1, ARGV[1] do
+            redis.call('LPUSH', KEYS[2], ARGV[2]:format(id))
+            redis.call('HSET', KEYS[3], redis.sha1hex(ARGV[2]:format(id)), ARGV[3]:format(id))
+        end`;
+    const keys = ['', DEAD_SUFFIX, REASONS_SUFFIX].map(suffix => `imq:Failed${suffix}`);
     const packet = '{"id":"0b9e7c52-3f41-4d6a-9c1e-%012d","message":{"order":1},"from":"Shop"}';
+    const reason = JSON.stringify({
+        attempts: 5,
+        cause: 'error',
+        error: { message: 'order %d was not found', name: 'Error' },
+        time: Date.now(),
+    });
 
-    return broker.call('EVAL', script, 2, 'imq:Failed', `imq:Failed${DEAD_SUFFIX}`, count, packet);
+    return broker.call('EVAL', script, keys.length, ...keys, count, packet, reason);
 }
 
 /** Resolves with a page's text. */
@@ -101,7 +111,13 @@ async function measure(queueCount, rounds) {
         await manager.ready();
         await time('`manager.stats()`', () => manager.stats());
         await time("A service's `/metrics`", () => get(probePort, '/metrics'));
-        for (const command of ['brokers', 'queues', 'doctor', 'requeue Failed']) {
+        for (const command of [
+            'brokers',
+            'queues',
+            'doctor',
+            'requeue Failed',
+            'discard Failed --all',
+        ]) {
             await timeCommand(command);
         }
         await timeCommand('dead-letters', '--limit', letterCount);

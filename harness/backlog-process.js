@@ -19,7 +19,12 @@ const TEXT = 'x'.repeat(100);
 /** How many messages a sender sends per event loop turn. */
 const SEND_WINDOW = 500;
 
-const { brokers, manager: managerOptions, safeDelivery = false } = JSON.parse(process.argv[2]);
+const {
+    brokers,
+    manager: managerOptions,
+    queue: options,
+    safeDelivery = false,
+} = JSON.parse(process.argv[2]);
 const warnings = [];
 const warn = line => warnings.length < 10 && warnings.push(String(line));
 const logger = { error: warn, info() {}, log() {}, warn };
@@ -27,7 +32,8 @@ const addresses = brokers.map(({ host, port }) => `${host}:${port}`);
 const manager =
     managerOptions && new RustUDPClusterManager({ ...managerOptions, brokers: addresses, logger });
 const source = manager ? { clusterManagers: [manager] } : { cluster: brokers };
-const createQueue = name => new core.ClusteredRedisQueue(name, { ...source, logger, safeDelivery });
+const createQueue = name =>
+    new core.ClusteredRedisQueue(name, { ...options, ...source, logger, safeDelivery });
 
 /** How many times each message has run, indexed by its number. */
 let runs = new Uint8Array();

@@ -12,6 +12,7 @@ const QUEUE_KEY = 'imq:Backlog';
  * @typedef {object} BacklogSettings
  * @property {{ host: string, port: number }[]} brokers
  * @property {object} [manager] - options for our manager. If omitted, core delivers the messages
+ * @property {object} [queue] - options for the queues
  * @property {boolean} [safeDelivery]
  */
 

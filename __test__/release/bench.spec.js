@@ -19,21 +19,21 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
             .match(/^\| (core|this).*/gm)
             .map(line => line.split('|').slice(2, -1).map(Number));
 
-        expect(rows).toHaveLength(3);
+        expect(rows).toHaveLength(4);
         for (const row of rows) {
             expect(row.map(Number.isFinite)).toEqual(Array(7).fill(true));
             // Six readers, plus at least one writer per process.
             expect(row[1]).toBeGreaterThanOrEqual(8);
         }
         // Leases cost extra commands.
-        expect(rows[2][2]).toBeGreaterThan(rows[1][2]);
+        expect(rows[3][2]).toBeGreaterThan(rows[2][2]);
     });
 
     it('measures small backlogs', async () => {
         const { code, stderr, stdout } = await bench('backlog --largest 2000');
 
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
-        expect(stdout.match(/^\| (\d[\d,]*|core.*|this.*) \| /gm)).toHaveLength(12 + 2 + 4);
+        expect(stdout.match(/^\| (\d[\d,]*|core.*|this.*) \| /gm)).toHaveLength(15 + 2 + 6);
         expect(stdout).not.toMatch(/NaN|undefined/);
     });
 
@@ -60,7 +60,7 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
         const { code, stderr, stdout } = await bench('tools --queues 2 --rounds 1');
 
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
-        expect(stdout.match(/^\| [^|]+( \| [\d.,]+){2} \|$/gm)).toHaveLength(11);
+        expect(stdout.match(/^\| [^|]+( \| [\d.,]+){2} \|$/gm)).toHaveLength(12);
     });
 
     it('measures what the defaults cost', async () => {
@@ -68,7 +68,7 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
 
         // The exit code depends on the machine's speed.
         expect(stderr).toBe('');
-        expect(stdout.match(/^\| [^|]+( \| [1-9][\d,]*( †)?){3} \|$/gm)).toHaveLength(4);
+        expect(stdout.match(/^\| [^|]+( \| [1-9][\d,]*( †)?){5} \|$/gm)).toHaveLength(4);
     });
 
     it('measures events for every system', async () => {
