@@ -130,9 +130,7 @@ impl Reader {
         is_last: bool,
         popped: &mut Popped,
     ) -> io::Result<Option<String>> {
-        let Pop {
-            count, block_time, ..
-        } = pop;
+        let (count, block_time) = (pop.count, pop.block_time);
         if pop.asks_length {
             let length = self.reply(block_time).await?.integer();
             popped.length = length.and_then(|length| length.try_into().ok());
@@ -289,13 +287,8 @@ impl Reader {
             true => "The message becomes a dead letter",
             false => "The message is dropped",
         };
-        self.deliverer.context.log_too_large(
-            &self.deliverer.link.broker,
-            &receiver.queue,
-            *bytes,
-            consequence,
-            1,
-        );
+        let Deliverer { context, link, .. } = &self.deliverer;
+        context.log_too_large(&link.broker, &receiver.queue, *bytes, consequence, 1);
         Some(Bytes::new())
     }
 
@@ -303,11 +296,8 @@ impl Reader {
         if reply.is_forbidden() {
             self.pacing.allows_scripts = false;
             let consequence = "each read takes at most two messages";
-            self.deliverer.context.warn_forbidden(
-                &self.deliverer.link.broker,
-                "EVAL, LMOVE, SET or DEL",
-                consequence,
-            );
+            let Deliverer { context, link, .. } = &self.deliverer;
+            context.warn_forbidden(&link.broker, "EVAL, LMOVE, SET or DEL", consequence);
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::backlog::Pipeline;
 use super::pacing::{BatchReport, Read, SLOW_BROKER_GRACE};
 use super::pops::{Pop, Popped};
-use super::{Reader, ReaderExit};
+use super::{Reader, STOPPED};
 use crate::admission::Permits;
 use crate::client::connection::command;
 use crate::system::unix_millis;
@@ -37,7 +37,7 @@ pub(super) struct Batch {
 
 impl Reader {
     /// Sends a read when no other is in flight.
-    pub(super) async fn send_next(&mut self) -> Result<(), ReaderExit> {
+    pub(super) async fn send_next(&mut self) -> io::Result<()> {
         if !self.is_stopping() && self.pacing.should_move_due(self.known_backlog()) {
             self.move_due().await?;
         }
@@ -53,7 +53,7 @@ impl Reader {
             }
         };
         if self.is_stopping() {
-            return Err(ReaderExit::stopped());
+            return Err(io::Error::other(STOPPED));
         }
         self.send_read(count, block_time, permits);
         Ok(())
@@ -111,14 +111,14 @@ impl Reader {
 
     /// Fails if the connection closes while we wait. We have to reconnect, or `cleanup` would think
     /// the queue was abandoned.
-    async fn wait_for_permits(&mut self, count: usize) -> Result<Permits, ReaderExit> {
+    async fn wait_for_permits(&mut self, count: usize) -> io::Result<Permits> {
         let Deliverer { receiver, link, .. } = &self.deliverer;
         let mut permits = pin!(receiver.run_until_closed(link, receiver.admission.reserve(count)));
         loop {
             select! {
                 biased;
-                permits = &mut permits => return permits.ok_or_else(ReaderExit::stopped),
-                _ = self.connection.reply() => return Err(ReaderExit("the connection was closed".to_owned())),
+                permits = &mut permits => return permits.ok_or_else(|| io::Error::other(STOPPED)),
+                _ = self.connection.reply() => return Err(io::Error::other("the connection was closed")),
                 () = sleep(KEEPALIVE_INTERVAL) => self.connection.send_and_ignore(&command("LLEN", &*receiver.queue)),
             }
         }
