@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::ReceiverKind;
 use crate::admission::Admission;
 use crate::broker::Broker;
+use crate::broker::copy_method::CopyMethod;
 use crate::start_timeout::{StartBackoff, StartTimeout};
 
 pub(crate) struct Receiver {
@@ -43,8 +44,8 @@ pub(crate) struct Link {
     /// other brokers, so a service that's keeping up doesn't appear to be behind on one that just
     /// joined.
     pub(crate) empty_at: Cell<Option<Instant>>,
-    /// Whether this Redis lets the reader keep a batch's copy in a list, once it has asked.
-    pub(crate) allows_list_copy: Cell<Option<bool>>,
+    /// How the reader copies a burst's batches, once it has asked this Redis.
+    pub(crate) copy_method: Cell<Option<CopyMethod>>,
     pub(crate) start_backoff: RefCell<StartBackoff>,
     /// Canceled once the first connection attempt succeeds or fails.
     pub(crate) ready: CancellationToken,

@@ -1,6 +1,7 @@
 //! The I/O side of a broker: its address, credentials, writer connection and pending requests.
 
 pub(crate) mod commands;
+pub(crate) mod copy_method;
 pub(crate) mod delay;
 pub(crate) mod replication;
 mod writer;

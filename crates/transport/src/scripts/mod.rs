@@ -12,8 +12,8 @@ use std::sync::OnceLock;
 
 use redis::{Arg, Cmd, RedisWrite, ToRedisArgs, cmd};
 
-pub(crate) static ALLOWS_LIST_COPY: Script = Script::new(include_str!("allows_list_copy.lua"));
 pub(crate) static COMPARE_REASONS: Script = Script::new(include_str!("compare_reasons.lua"));
+pub(crate) static COPY_METHOD: Script = Script::new(include_str!("copy_method.lua"));
 pub(crate) static EVEN_IF_FULL: Script = Script::new(include_str!("even_if_full.lua"));
 pub(crate) static FIND_STRANDED: Script = Script::new(include_str!("find_stranded.lua"));
 pub(crate) static FORCE_REPLIES: Script = Script::new(include_str!("force_replies.lua"));

@@ -9,10 +9,10 @@
 -- ARGV[1]  the maximum number of messages
 -- ARGV[2]  the byte limit
 -- ARGV[3]  the lifetime of a string, in milliseconds
--- ARGV[4]  the copy's type: `list` or `string`
--- Returns  the packets, oldest first, if the copy is a string. The caller reads a list itself
+-- ARGV[4]  `pack`, `move` or `trim`. See `broker/copy_method.rs`
+-- Returns  the packets, oldest first, with `pack`. Otherwise, the caller reads the copy
 local queue, copy = KEYS[1], KEYS[2]
-local count, room, is_list = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[4] == 'list'
+local count, room, method = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[4]
 local allows, pack, taken = redis.acl_check_cmd, cmsgpack.pack, {}
 
 redis.call('DEL', KEYS[3])
@@ -21,8 +21,8 @@ redis.call('DEL', KEYS[3])
 if redis.call('SET', copy, '', 'PX', ARGV[3], 'XX') then return {} end
 
 -- Lua hashes every byte that it's given, so it's cheaper to copy a few batches and keep one.
-if is_list and redis.call('LLEN', queue) <= 8 * count and allows('MEMORY', 'USAGE', queue)
-  and allows('COPY', queue, copy) and allows('LTRIM', queue, 0, 0)
+if method == 'trim' and allows('LLEN', queue) and redis.call('LLEN', queue) <= 8 * count
+  and allows('MEMORY', 'USAGE', queue) and allows('COPY', queue, copy) and allows('LTRIM', copy, 0, 0)
   and (redis.call('MEMORY', 'USAGE', queue, 'SAMPLES', 0) or 0) <= room then
   redis.call('COPY', queue, copy)
   redis.call('LTRIM', copy, -count, -1)
@@ -38,7 +38,7 @@ for position = 1, count do
     redis.call('LMOVE', copy, queue, 'LEFT', 'RIGHT')
     break
   end
-  if not is_list then taken[position] = packet end
+  if method == 'pack' then taken[position] = packet end
 end
 if #taken > 0 then redis.call('SET', copy, pack(taken), 'PX', ARGV[3]) end
 return taken

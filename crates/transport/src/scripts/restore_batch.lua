@@ -7,13 +7,11 @@
 local queue, copy = KEYS[1], KEYS[2]
 
 redis.call('DEL', KEYS[3])
--- Core's ACL lacks TYPE and RPUSH.
-local length = redis.pcall('LLEN', copy)
-if type(length) == 'number' then
-  for _ = 1, length do redis.call('LMOVE', copy, queue, 'LEFT', 'RIGHT') end
-end
+-- Core's ACL lacks TYPE and RPUSH. LMOVE fails unless the copy is a list.
+local moved = 0
+while type(redis.pcall('LMOVE', copy, queue, 'LEFT', 'RIGHT')) == 'string' do moved = moved + 1 end
 local packed = redis.call('SET', copy, '', 'PX', ARGV[1], 'GET')
-if not packed or packed == '' then return tonumber(length) or 0 end
+if not packed or packed == '' then return moved end
 
 local packets = cmsgpack.unpack(packed)
 for position = #packets, 1, -1 do

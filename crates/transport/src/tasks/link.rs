@@ -28,7 +28,7 @@ impl Receiver {
             redis_lost: broker.redis_lost.borrow().clone(),
             is_reading: Cell::new(false),
             empty_at: self.empty_at.clone(),
-            allows_list_copy: Cell::new(None),
+            copy_method: Cell::new(None),
             start_backoff: RefCell::default(),
             ready: CancellationToken::new(),
             done: CancellationToken::new(),

@@ -211,7 +211,7 @@ fn random_command(random: &mut Rng) -> Cmd {
     let [end, other_end] = [(); 2].map(|()| pick(&["LEFT", "RIGHT"]));
     let [copy, other_copy] = [(); 2].map(|()| pick(&["q:1:batch-copy", "q:2:batch-copy"]));
     let condition = pick(&["NX", "XX"]);
-    let (kind, room) = (pick(&["list", "string"]), pick(&["9", "100000"]));
+    let (kind, room) = (pick(&["pack", "move", "trim"]), pick(&["9", "100000"]));
     let [small, other_small] = [(); 2].map(|()| random.i32(-3..4));
     let count = random.u8(1..4);
     let [dead_letter, move_leases, relist, renew, retry, unlist] = SCRIPTS;

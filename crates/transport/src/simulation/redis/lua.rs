@@ -55,7 +55,7 @@ impl Scripts {
         lua.globals()
             .set("redis", lua.create_table_from(functions).unwrap())
             .unwrap();
-        // Unlike Redis's, this returns an error as a string rather than a table.
+        // Unlike Redis's, this returns an error as userdata rather than a table.
         let pcall = "function redis.pcall(...) return (select(2, pcall(redis.call, ...))) end";
         lua.load(pcall).exec().unwrap();
         // Scripts only unpack what they've packed, so RESP can stand in for MessagePack.

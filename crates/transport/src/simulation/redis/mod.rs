@@ -423,6 +423,9 @@ impl Server {
                 "run_id:{:040x}\r\nrole:master\r\n",
                 self.run_id.get()
             )),
+            (b"CONFIG", b"GET", _) if request[2] == "list-compress-depth" => {
+                Reply::Array(vec![Reply::String(request[2].clone()), bulk_string("0")])
+            }
             (b"CLIENT", b"ID", _) => Reply::Integer(client),
             (b"CLIENT", b"SETNAME", Some(own)) => {
                 own.name = String::from_utf8_lossy(&request[2]).into_owned();

@@ -1,15 +1,17 @@
 //! Checks what each Lua script does on a real Redis, especially at its limits. `comparison.rs` can't
 //! find a bug in a script, because the model runs the same code.
 
+use futures_util::FutureExt;
 use redis::{Cmd, ToRedisArgs};
 
 use super::comparison::{Fixture, Pair};
+use crate::broker::copy_method::CopyMethod;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::leases::SCRIPTS;
 use crate::scripts::{
-    ALLOWS_LIST_COPY, FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, NEXT_DUE, POP_MORE,
-    POSITIONS, PUSH_FRONT, REMOVE_STRANDED, RESTORE_BATCH,
+    FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, NEXT_DUE, POP_MORE, POSITIONS, PUSH_FRONT,
+    REMOVE_STRANDED, RESTORE_BATCH,
 };
 
 const REASON: &str = r#"{"cause":"crash"}"#;
@@ -105,7 +107,7 @@ fn next_due_returns_the_earliest_score_without_its_packet() {
 #[test]
 fn pop_more_takes_the_oldest_messages_up_to_either_limit() {
     // The last byte limit is more than the whole queue takes up in Redis.
-    for (kind, room) in [("string", 20), ("list", 20), ("list", 10_000)] {
+    for (kind, room) in [("pack", 20), ("move", 20), ("trim", 20), ("trim", 10_000)] {
         let fixture = Fixture::start();
         let mut redis = fixture.connect();
         redis.call("LPUSH", ("q", "a", "b", "c", "d", "e"));
@@ -120,7 +122,7 @@ fn pop_more_takes_the_oldest_messages_up_to_either_limit() {
         for (copy, (count, bytes, batch)) in (1..).zip(reads) {
             let pop = POP_MORE.eval(("q", copy, copy - 1), (count, bytes, 60_000, kind));
             let mut reply = redis.run_while_full(&pop);
-            if kind == "list" {
+            if kind != "pack" {
                 assert_eq!(reply, "[]");
                 reply = redis.call("SORT", (copy, "BY", "nosort", "DESC"));
             }
@@ -138,36 +140,50 @@ fn pop_more_only_passes_packets_through_lua_if_the_queue_is_long_or_the_acl_requ
         (16, "-memory", true),
         (16, "-copy", true),
         (16, "-ltrim", true),
+        (16, "-llen", true),
     ] {
         let fixture = Fixture::start();
         let mut redis = fixture.connect();
         redis.call("LPUSH", ("q", Vec::from_iter(0..length)));
         redis.call("ACL", ("SETUSER", "default", rule));
 
-        redis.run(&POP_MORE.eval(("q", "copy", "old"), (2, 10_000, 60_000, "list")));
+        redis.run(&POP_MORE.eval(("q", "copy", "old"), (2, 10_000, 60_000, "trim")));
         assert_eq!(redis.list("copy"), "[1 0]");
-        assert_eq!(redis.call("LLEN", "q"), (length - 2).to_string());
+        assert_eq!(redis.call("LPOS", ("q", 2)), (length - 3).to_string());
+        assert_eq!(redis.call("LINDEX", ("q", -1)), "2");
         assert_eq!(redis.call("INFO", "commandstats").contains("lmove"), moves);
         assert_eq!(redis.call("ACL", "LOG"), "[]");
     }
 }
 
 #[test]
-fn allows_list_copy_checks_the_acl_without_causing_an_error() {
-    for rule in ["-lrange", "-pexpire", "-llen"] {
+fn copy_method_depends_on_the_acl_and_on_compression_and_causes_no_errors() {
+    for (change, expected) in [
+        ("ACL SETUSER default +ping", CopyMethod::Trim),
+        ("CONFIG SET maxmemory 1", CopyMethod::Trim),
+        ("CONFIG SET list-compress-depth 1", CopyMethod::Move),
+        ("ACL SETUSER default -config", CopyMethod::Move),
+        ("ACL SETUSER default -lrange", CopyMethod::Pack),
+        ("ACL SETUSER default -pexpire", CopyMethod::Pack),
+    ] {
         let fixture = Fixture::start();
         let mut redis = fixture.connect();
-        let check = ALLOWS_LIST_COPY.eval("copy", &[0; 0]);
-        assert_eq!(redis.run_while_full(&check), "1");
-        redis.call("ACL", ("SETUSER", "default", rule));
-        assert_eq!(redis.run(&check), "Nil");
-        assert_eq!(redis.call("ACL", "LOG"), "[]");
+        let words = Vec::from_iter(change.split(' '));
+        assert_eq!(redis.call(words[0], &words[1..]), "OK");
+
+        let method = CopyMethod::find("q", async |command| Ok(redis.query_real(command)));
+        assert_eq!(
+            method.now_or_never().unwrap().unwrap(),
+            expected,
+            "{change}"
+        );
+        assert!(!redis.call("INFO", "errorstats").contains("errorstat_"));
     }
 }
 
 #[test]
 fn restore_batch_puts_a_batch_back_once_and_in_order_or_cancels_its_pop() {
-    for (kind, room, ttl) in [("string", 9, "60"), ("list", 9, "-1"), ("list", 9999, "-1")] {
+    for (kind, room, ttl) in [("pack", 9, "60"), ("move", 9, "-1"), ("trim", 9999, "-1")] {
         let fixture = Fixture::start();
         let mut redis = fixture.connect();
         let pop = |copy| POP_MORE.eval(("q", copy, "scratch"), (3, room, 60_000, kind));
@@ -177,6 +193,7 @@ fn restore_batch_puts_a_batch_back_once_and_in_order_or_cancels_its_pop() {
         redis.run_while_full(&pop("early"));
         assert_eq!(redis.list("q"), "[d]");
         assert_eq!(redis.call("TTL", "early"), ttl);
+        redis.call("ACL", ("SETUSER", "default", "-llen"));
         for count in ["3", "0"] {
             assert_eq!(redis.run_while_full(&restore("early")), count);
         }

@@ -38,8 +38,7 @@ impl Backlog {
         Self {
             slots,
             limits,
-            streak: 0,
-            waiting: 0,
+            ..Self::default()
         }
     }
 
@@ -50,12 +49,8 @@ impl Backlog {
 
     /// Whether the streak is long enough for the queue's length to matter.
     pub(super) fn needs_length(&self) -> bool {
-        let LeaseLimits {
-            backlog_divisor,
-            slots_per_pop,
-            ..
-        } = self.limits;
-        self.slots.min(self.streak / backlog_divisor) >= 2 * slots_per_pop
+        let share = self.streak / self.limits.backlog_divisor;
+        self.slots.min(share) >= 2 * self.limits.slots_per_pop
     }
 
     /// The most messages that one pop may take.

@@ -5,9 +5,7 @@
 //! back to the front of the queue. Only the plain pops are at risk, as in core: a batch's first
 //! message, or both messages in a batch of two.
 //!
-//! In a burst, the copy is a *list*, which the reader fetches with a plain command. That keeps the
-//! packets out of the AOF, and usually out of Lua. Otherwise, the script returns the packets and
-//! packs them into a *string*, which takes fewer commands, and only those in core's ACL.
+//! In a burst, the copy is a list if Redis allows it (`broker/copy_method.rs`).
 //!
 //! The old connection may still be working, so two rules prevent repeats and losses:
 //!
@@ -29,11 +27,12 @@ use tracing::debug;
 
 use super::Reader;
 use super::watch::{CopyKeys, ReadWatch};
+use crate::broker::copy_method::CopyMethod;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::receiver::{Link, Receiver};
-use crate::scripts::{ALLOWS_LIST_COPY, POP_MORE, RESTORE_BATCH};
+use crate::scripts::{POP_MORE, RESTORE_BATCH};
 use crate::system::random;
 use crate::tasks::delivery::Deliverer;
 use crate::tasks::put_back::{MARKER_TTL_MS, PutBack, RETRY_TIME};
@@ -48,13 +47,13 @@ impl Reader {
         self.pacing.last_batch.is_some_and(|batch| batch.count > 2)
     }
 
-    /// Finds out whether copies can be lists, the first time that it matters.
-    pub(super) async fn check_list_copy(&mut self) -> io::Result<()> {
-        let link = Rc::clone(&self.deliverer.link);
-        if !self.has_leases && self.is_in_burst() && link.allows_list_copy.get().is_none() {
-            let key = batch_copy_key(&self.deliverer.receiver.queue, 0);
-            let reply = self.ask(&ALLOWS_LIST_COPY.eval(key, &[0; 0])).await?;
-            link.allows_list_copy.set(Some(reply == Reply::Integer(1)));
+    /// Finds out how to copy a batch, the first time that it matters.
+    pub(super) async fn find_copy_method(&mut self) -> io::Result<()> {
+        if !self.has_leases && self.is_in_burst() && self.deliverer.link.copy_method.get().is_none()
+        {
+            let queue = Rc::clone(&self.deliverer.receiver.queue);
+            let method = CopyMethod::find(&queue, async |command| self.ask(command).await).await?;
+            self.deliverer.link.copy_method.set(Some(method));
         }
         Ok(())
     }
@@ -63,12 +62,18 @@ impl Reader {
     /// Returns whether that's a list.
     pub(super) fn send_pop_more(&mut self, count: usize) -> bool {
         let Deliverer { receiver, link, .. } = &self.deliverer;
-        let is_list = self.is_in_burst() && link.allows_list_copy.get() == Some(true);
+        let method = link.copy_method.get().filter(|_| self.is_in_burst());
+        let method = method.unwrap_or(CopyMethod::Pack);
+        let is_list = method != CopyMethod::Pack;
         let (queue, ttl_ms) = (&*receiver.queue, COPY_TTL.as_millis() as u64);
         let new = batch_copy_key(queue, random());
         let spent = self.spent_copy.take().unwrap_or_else(|| scratch_key(queue));
-        let kind = if is_list { "list" } else { "string" };
-        let args = (count, self.granted.max_bytes(), ttl_ms, kind);
+        let args = (
+            count,
+            self.granted.max_bytes(),
+            ttl_ms,
+            <&str>::from(method),
+        );
         let script = POP_MORE.eval((queue, &new, &spent), args);
         self.connection.send(&script);
         if is_list {
@@ -107,7 +112,7 @@ impl Reader {
         // The ACL may have changed, and providers disable commands in ways of their own.
         let is_refusal = |reply: &Reply| reply.is_forbidden() || reply.is_error(Other);
         if [&script, &list, &expiry].into_iter().any(is_refusal) {
-            self.deliverer.link.allows_list_copy.set(Some(false));
+            self.deliverer.link.copy_method.set(Some(CopyMethod::Pack));
         }
         match list {
             Reply::Array(mut packets) => {

@@ -41,7 +41,7 @@ impl Reader {
         if !self.is_stopping() && self.pacing.should_move_due(self.known_backlog()) {
             self.move_due().await?;
         }
-        self.check_list_copy().await?;
+        self.find_copy_method().await?;
         if !self.deliverer.receiver.admission.has_free_slot() {
             self.settle_running(None).await?;
         }
