@@ -41,6 +41,7 @@ scenario(
         expect(await get('/queues.json')).toEqual({
             'dated:Orders': 1,
             'imq-job:Mail': 1,
+            'imq:files:batch-copy': 1,
             'imq:mail:client': 1,
             'imq:mail:worker:eu:2': 1,
             'imq:mail:worker:high': 1,
