@@ -13,6 +13,7 @@ const readme = readSource('README.md');
 const benchmark = label =>
     new RegExp(`^\\| ${label} \\| (.*)`, 'm')
         .exec(readSource('docs/benchmarks.md'))[1]
+        .replaceAll('†', '')
         .split(' | ');
 
 it("the docs only install the package by name once it's on npm", () => {
