@@ -7,8 +7,8 @@
 //!
 //! # Layout
 //!
-//! Each layer only calls the ones below it, although plain types such as `LeaseId`, `Time` and
-//! `RecentMap` are shared freely.
+//! Each layer only calls the ones below it, although plain types such as `LeaseId` and `Time` are
+//! shared freely.
 //!
 //! | Module | Purpose |
 //! | --- | --- |
@@ -24,7 +24,7 @@
 //! | `api/` | Commands, notifications, log codes and the mailbox between the two threads |
 //! | `routing/` | Picks a broker for each message, and decides when to redeliver it. Does no I/O |
 //! | `packet.rs` | Redelivery markers, message IDs and error replies for dead letters |
-//! | `scripts/`, `system/` | Lua scripts, and the interface to the OS |
+//! | `scripts/`, `system/`, `recent_map.rs` | Lua scripts, the interface to the OS, and a bounded map |
 //!
 //! `simulation/` tests all of this together, with injected faults and in virtual time.
 //!
@@ -77,6 +77,7 @@ mod handle;
 mod leases;
 mod packet;
 mod receiver;
+mod recent_map;
 mod routing;
 mod scripts;
 #[cfg(test)]

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::api::notifications::NotificationQueue;
 use crate::leases::LeaseId;
-use crate::leases::recent::RecentMap;
+use crate::recent_map::RecentMap;
 use crate::routing::{Allowance, CallId, Room};
 use crate::{BrokerAddress, Command, Notification, Outgoing, Stats};
 

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use super::id::EventId;
-use crate::leases::recent::RecentMap;
+use crate::recent_map::RecentMap;
 use crate::routing::BrokerId;
 use crate::system::random;
 

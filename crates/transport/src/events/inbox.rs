@@ -20,7 +20,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::id::EventId;
-use crate::leases::recent::RecentMap;
+use crate::recent_map::RecentMap;
 use crate::routing::BrokerId;
 
 /// How many runs of skipped events a stream remembers. It rarely has any, but the events that a

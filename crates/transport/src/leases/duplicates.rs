@@ -9,8 +9,8 @@ use std::collections::HashMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::LeaseId;
-use crate::leases::recent::RecentMap;
 use crate::packet::{self, Marker};
+use crate::recent_map::RecentMap;
 
 /// A hash shared by all copies of a message in one queue. With only 64 bits, a busy fleet would
 /// eventually drop a message due to a collision. A `u128`'s alignment would bloat map entries.

@@ -43,7 +43,7 @@
 //! | `failure_count.rs` | The key that counts a message's failures |
 //! | `reason.rs` | Why a message became a dead letter |
 //! | `peers.rs` | Dead consumer detection |
-//! | `duplicates.rs`, `recent.rs` | Duplicate detection |
+//! | `duplicates.rs` | Duplicate detection |
 //! | `queue.rs` | Per-queue settings, concurrency limits and counters |
 //! | `log.rs` | Log records |
 
@@ -60,7 +60,6 @@ mod log;
 mod peers;
 mod queue;
 mod reason;
-pub(crate) mod recent;
 mod results;
 mod shutdown;
 mod steps;

@@ -56,3 +56,20 @@ impl<Key: Eq + Hash, Value> RecentMap<Key, Value> {
         self.older.remove(key);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn between_50_000_and_100_000_entries_are_kept() {
+        let mut recent = RecentMap::default();
+        (0..=100_000).for_each(|key| recent.insert(key, ()));
+        assert!(recent.get(&0).is_none());
+        for key in [50_001, 100_000] {
+            assert!(recent.get(&key).is_some());
+            recent.remove(&key);
+            assert!(recent.get(&key).is_none());
+        }
+    }
+}
