@@ -91,11 +91,12 @@ pub use api::log_code::LogCode;
 pub use api::{
     Auth, BrokerAddress, BrokerState, BrokerStats, CallOptions, Command, Credentials,
     CredentialsQuery, Dispatch, HeartbeatAge, LogCause, Notification, Outgoing, Publication,
-    QueueOptions, ReceiverKind, Request, Settings, Stats, Tracking,
+    QueueOptions, ReceiverKind, Request, Settings, Stats,
 };
 pub use handle::Transport;
 pub use leases::{ErrorJson, HandlerOutcome, LeaseLimits, QueueStats};
 pub use packet::decompress_zstd;
 pub use routing::{
     BrokerCounters, CircuitCause, CircuitState, Failure, Membership, OutboxStats, RoutingConfig,
+    Tracking,
 };

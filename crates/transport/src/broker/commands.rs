@@ -28,7 +28,7 @@ impl Broker {
             Some(delay) => self.write_commands(messages, &schedule(first, delay)),
             None => self.push(messages),
         }
-        if messages.iter().any(|message| message.is_awaited.get())
+        if messages.iter().any(|message| message.is_awaited())
             && let Some(writer) = &mut *self.writer.borrow_mut()
         {
             let end = writer.connection.queued();

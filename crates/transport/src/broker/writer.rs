@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::client::connection::{Connection, Progress};
 use crate::client::resp::Reply;
-use crate::routing::{Message, Outcome};
+use crate::routing::{Message, Outcome, SendState};
 
 /// How long a single reply can keep counting as progress. Without a limit, a peer that sends an
 /// endless reply would stall our writes forever.
@@ -97,7 +97,8 @@ impl Writer {
             let reply = self.connection.poll_reply(task_context);
             let flushed = self.connection.flushed;
             while let Some((_, jobs)) = self.awaited.pop_front_if(|(end, _)| *end <= flushed) {
-                jobs.iter().for_each(|job| job.has_left_process.set(true));
+                jobs.iter()
+                    .for_each(|job| job.send.update(SendState::written));
                 accept(&jobs);
             }
             let reply = ready!(reply)?;

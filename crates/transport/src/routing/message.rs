@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{BrokerId, RedisId, Room, Time};
+use super::{BrokerId, OnFailure, RedisId, Room, SendState, Time, Tracking};
 use crate::packet;
 
 /// The ID in a request's packet, which the reply refers back to.
@@ -29,13 +29,10 @@ pub(crate) struct Message {
     pub(crate) sender: u32,
     /// The sequence number that identifies the message to its sender, or 0 if it's internal.
     pub(crate) seq: u64,
-    /// Whether the sender is still waiting to be notified of the outcome.
-    pub(crate) is_tracked: Cell<bool>,
-    /// Whether reporting the confirmation wakes the event loop. Routing never looks at this.
-    pub(crate) is_eager: bool,
-    /// Whether there's nobody to report a failure to, in which case the message waits for a broker
-    /// instead of failing. Always false with `atLeastOnce`.
-    pub(crate) is_fire_and_forget: bool,
+    /// Taken when the outcome is reported, so that the sender only hears of one.
+    pub(crate) tracking: Cell<Tracking>,
+    pub(crate) send: Cell<SendState>,
+    pub(crate) on_failure: OnFailure,
     /// Whether this is neither an rpc request nor a reply, so no caller is waiting for it.
     pub(crate) is_job: bool,
     /// Whether the message can wait while every broker rejects it. See `Router::park`.
@@ -44,12 +41,6 @@ pub(crate) struct Message {
     pub(crate) answers: Cell<Option<u64>>,
     /// Whether this is a reply that was stored on a different broker than its request.
     pub(crate) is_rerouted: Cell<bool>,
-    /// Whether the sender's `send()` is waiting, usually for the first write.
-    pub(crate) is_awaited: Cell<bool>,
-    /// Whether a failure rejects that `send()`. Otherwise, it resolves, as it would with core.
-    pub(crate) may_reject: bool,
-    /// Whether the OS has taken all of the message's bytes. Only tracked while it's awaited.
-    pub(crate) has_left_process: Cell<bool>,
     /// Whether the message is no longer needed, because it was answered or cleared.
     pub(crate) is_obsolete: Cell<bool>,
     pub(crate) outbox_slot: Cell<Option<u64>>,
@@ -57,6 +48,11 @@ pub(crate) struct Message {
 }
 
 impl Message {
+    /// Whether the sender's `send()` is still waiting.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.send.get().is_waiting()
+    }
+
     pub(crate) fn is_in_outbox(&self) -> bool {
         self.outbox_slot.get().is_some() || self.has_reservation()
     }
@@ -128,12 +124,11 @@ impl Message {
             packet: packet::with_next_marker(&self.packet),
             delay: self.delay.clone(),
             call: Some(Box::new(call)),
-            is_tracked: self.is_tracked.take().into(),
+            tracking: self.tracking.take().into(),
+            send: self.send.take().unwritten().into(),
             answers: self.answers.take().into(),
             is_rerouted: Cell::new(false),
             is_obsolete: self.is_obsolete.clone(),
-            is_awaited: self.is_awaited.take().into(),
-            has_left_process: Cell::new(false),
             outbox_slot: self.outbox_slot.take().into(),
             room: RefCell::default(),
             ..*self

@@ -13,7 +13,7 @@ impl Router {
         }
         let old = self.unconfirmed().filter(|batch| batch.since < deadline);
         let messages = old.flat_map(|batch| &batch.messages);
-        let mut kept = Vec::from_iter(messages.filter(|message| message.is_awaited.get()).cloned());
+        let mut kept = Vec::from_iter(messages.filter(|message| message.is_awaited()).cloned());
         kept.retain(|message| self.is_kept(message));
         if !kept.is_empty() {
             self.actions.push(Action::Kept(kept));
@@ -34,7 +34,7 @@ impl Router {
         }
         let writes = self.brokers[index].writes();
         let messages = writes.flat_map(|(_, batch)| &batch.messages);
-        let stuck = Vec::from_iter(messages.filter(|job| job.is_awaited.get()).cloned());
+        let stuck = Vec::from_iter(messages.filter(|job| job.is_awaited()).cloned());
         if !stuck.is_empty() {
             self.actions.push(Action::Kept(stuck));
         }

@@ -11,7 +11,7 @@ use super::sources::await_return;
 use crate::api::log_code::LogCode;
 use crate::broker::{Broker, Purpose};
 use crate::context::Context;
-use crate::routing::{Action, BrokerId, ConnectionState, Message};
+use crate::routing::{Action, BrokerId, ConnectionState, Message, OnFailure, Tracking};
 use crate::tasks::{self, old_writer, timer};
 use crate::{Failure, Notification};
 
@@ -121,7 +121,8 @@ fn on_failed(
     for messages in messages.chunk_by(are_alike) {
         // As in core, a `send()` doesn't reject if its message may still arrive.
         let resolves = |message: &&Rc<Message>| {
-            failure == Failure::OutcomeUnknown || !(message.may_reject || message.is_tracked.get())
+            let rejects = message.on_failure == OnFailure::Reject || message.tracking.get().is_on();
+            failure == Failure::OutcomeUnknown || !rejects
         };
         context.accept(&Vec::from_iter(messages.iter().filter(resolves).cloned()));
         let mut cause = cause.clone().unwrap_or_else(|| context.last_failure());
@@ -136,9 +137,10 @@ fn on_failed(
             cause = format!("{OUTBOX_IS_FULL}, and {cause}");
         }
         let first_seq = messages.iter().map(|message| message.seq).min();
-        // Clear both flags, so that a sender only sees one outcome per message.
-        let is_watched =
-            |message: &&Rc<Message>| message.is_tracked.take() | message.is_awaited.take();
+        // Take both states, so that a sender only sees one outcome per message.
+        let is_watched = |message: &&Rc<Message>| {
+            message.tracking.take().is_on() | message.send.take().is_waiting()
+        };
         context.emit(Notification::Failed {
             seqs: messages
                 .iter()
@@ -208,8 +210,8 @@ fn log_full_outbox(context: &Context, count: u64) {
 fn confirm<'a>(context: &Context, messages: impl Iterator<Item = &'a Rc<Message>> + Clone) {
     let is_eager = messages
         .clone()
-        .any(|message| message.is_eager && message.is_tracked.get());
-    let tracked = messages.filter(|message| message.is_tracked.take());
+        .any(|message| message.tracking.get() == Tracking::Eager);
+    let tracked = messages.filter(|message| message.tracking.take().is_on());
     context
         .mailbox
         .confirm(tracked.map(|message| message.seq), is_eager);

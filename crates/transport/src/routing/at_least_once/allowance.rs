@@ -16,7 +16,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::packet::without_marker;
-use crate::routing::{Action, Message, Router};
+use crate::routing::{Action, Message, Router, SendState};
 
 /// The memory that a message uses in addition to its packet, in bytes.
 const OVERHEAD: usize = 800;
@@ -101,7 +101,7 @@ impl Router {
             && let room @ Room::Reserved(_) = self.outbox.allowance.reserve(&job.packet)
         {
             job.room.replace(room);
-            if job.has_left_process.get() {
+            if job.send.get() == SendState::Written {
                 self.actions.push(Action::Kept(vec![Rc::clone(job)]));
             }
         }

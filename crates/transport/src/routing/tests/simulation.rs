@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::super::at_least_once::backlog::UNKNOWN_POSITION;
 use super::super::*;
+use crate::routing::OnFailure;
 
 const STEP: u64 = 5;
 const DISCOVERY_TIME: u64 = 1200;
@@ -156,7 +157,10 @@ impl World {
     /// Sends `count` messages in a single turn of the event loop.
     pub(super) fn send_many(&mut self, count: usize, delay: Option<i64>) {
         let queue = self.queue;
-        let is_fire_and_forget = self.is_fire_and_forget;
+        let on_failure = match self.is_fire_and_forget {
+            true => OnFailure::Wait,
+            false => OnFailure::Report,
+        };
         let preferred_broker = self.preferred_broker;
         let padding = "\t".repeat(self.padding);
         let score = delay.map(|delay| self.now.saturating_add_signed(delay));
@@ -164,7 +168,7 @@ impl World {
             key: queue.into(),
             packet: format!("{number}{padding}").into(),
             delay: score.map(delay_until),
-            is_fire_and_forget,
+            on_failure,
             preferred_broker,
             ..Message::default()
         });
