@@ -55,7 +55,7 @@
 //! | A rejected pop | `REJECTED_POP_DELAY` in `tasks/reader/mod.rs` |
 //! | A requeue without leases, or the restore of a lost batch | `RETRY_DELAY` in `tasks/put_back.rs` |
 //! | A rejected lease command | `REPEAT_INTERVAL` in `leases/results.rs`, or `renewal_interval` in `leases/table.rs` for renewals |
-//! | A task that panicked | `RESTART_DELAY` in `context.rs` |
+//! | A task that panicked | `RESTART_DELAY` in `tasks/supervisor.rs` |
 //! | A token renewal | `renewal_delay` in `client/credentials.rs` |
 //! | A `dns+` lookup | `lib/discovery/broker-list.js` |
 //! | A broker that core failed to add | The reconcile timer in `lib/manager.js` |

@@ -19,6 +19,7 @@ use crate::client::connection::describe;
 use crate::context::Context;
 use crate::receiver::{Link, Receiver};
 use crate::tasks::broker_io::{Backoff, STABLE_AFTER};
+use crate::tasks::supervisor::spawn;
 
 impl Receiver {
     /// Starts receiving from a broker, until its Redis is lost or this receiver is closed.
@@ -38,7 +39,7 @@ impl Receiver {
         links.push(Rc::clone(&link));
 
         let receiver = Rc::clone(self);
-        context.spawn(async move |context| {
+        spawn(context, async move |context| {
             let mut has_subscribed = false;
             receiver
                 .keep_connected(context, &link, &mut has_subscribed)

@@ -2,6 +2,7 @@
 //!
 //! | File | Purpose |
 //! | --- | --- |
+//! | `supervisor.rs` | Starts the tasks, and restarts one that panics |
 //! | `broker_io.rs` | Helpers for connecting, sending commands and backing off |
 //! | `writer.rs` | Maintains the connection that all queues write to |
 //! | `old_writer.rs` | Lets a dropped or replaced writer finish |
@@ -32,6 +33,7 @@ pub(crate) mod put_back;
 mod reader;
 pub(crate) mod readiness;
 pub(crate) mod subscription;
+pub(crate) mod supervisor;
 mod sweep;
 pub(crate) mod timer;
 mod writer;
@@ -42,6 +44,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::broker::Broker;
 use crate::context::Context;
+use crate::tasks::supervisor::spawn_for;
 
 /// Starts the tasks for a new Redis.
 pub(crate) fn start(context: &Rc<Context>, broker: &Rc<Broker>) {
@@ -49,17 +52,17 @@ pub(crate) fn start(context: &Rc<Context>, broker: &Rc<Broker>) {
     for receiver in context.receivers() {
         receiver.attach(context, broker);
     }
-    context.spawn_for(broker, async |context, broker| {
+    spawn_for(context, broker, async |context, broker| {
         broker.keep_connected(context).await
     });
-    context.spawn_for(broker, async |context, broker| {
+    spawn_for(context, broker, async |context, broker| {
         lease_manager::run(context, broker).await
     });
-    context.spawn_for(broker, sweep::run);
-    context.spawn_for(broker, async |context, broker| {
+    spawn_for(context, broker, sweep::run);
+    spawn_for(context, broker, async |context, broker| {
         eviction::watch(context, broker).await
     });
-    context.spawn_for(broker, async |context, broker| {
+    spawn_for(context, broker, async |context, broker| {
         readiness::keep_probing(context, broker).await
     });
 }

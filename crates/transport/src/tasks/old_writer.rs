@@ -18,6 +18,7 @@ use crate::client::connection::describe;
 use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::routing::{OldWriterId, Outcome, Time};
+use crate::tasks::supervisor::spawn_once;
 
 /// Gives up on the writer's requests, and tells the router. Those that never left are retried.
 pub(crate) fn abandon(context: &Rc<Context>, broker: &Broker, cause: &str) {
@@ -39,7 +40,7 @@ pub(crate) fn replace(context: &Rc<Context>, broker: &Broker, cause: &'static st
     let silent_since = context.started_at.elapsed().saturating_sub(silence);
     let id = context.route(|router, now| router.on_replaced(broker.id, cause, now));
     let (shared, endpoint) = (Rc::clone(context), Arc::clone(&broker.endpoint));
-    context.spawn_once(async move {
+    spawn_once(context, async move {
         let cause = select! {
             biased;
             result = pass_on_replies(&shared, id, &mut writer) => result.err().as_ref().map(describe),
@@ -56,7 +57,10 @@ pub(crate) fn replace(context: &Rc<Context>, broker: &Broker, cause: &'static st
 pub(crate) fn finish_unheard(context: &Rc<Context>, broker: &Broker, writer: Option<Writer>) {
     if let Some(writer) = writer.filter(Writer::has_only_copy) {
         let (shared, endpoint) = (Rc::clone(context), Arc::clone(&broker.endpoint));
-        context.spawn_once(async move { finish(&shared, &endpoint, writer).await });
+        spawn_once(
+            context,
+            async move { finish(&shared, &endpoint, writer).await },
+        );
     }
 }
 

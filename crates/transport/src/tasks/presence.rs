@@ -22,6 +22,7 @@ use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::receiver::Receiver;
 use crate::routing::Readers;
+use crate::tasks::supervisor::spawn_for;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -70,7 +71,7 @@ pub(crate) async fn keep_refreshing(context: &Rc<Context>) {
             if let Some(broker) = context.broker(id)
                 && !context.health(&broker).is_hung
             {
-                context.spawn_for(&broker, async move |context, broker| {
+                spawn_for(context, &broker, async move |context, broker| {
                     let chunks = queues.chunks(KEYS_PER_REQUEST);
                     join_all(chunks.map(|queues| refresh(context, broker, queues))).await;
                 });

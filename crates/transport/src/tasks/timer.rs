@@ -9,6 +9,7 @@ use crate::broker::Broker;
 use crate::broker::delay::{Timer, move_due, next_due};
 use crate::context::Context;
 use crate::system::unix_millis;
+use crate::tasks::supervisor::spawn_for;
 
 /// Caps each sleep, in case the system clock changes while the timer is waiting.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
@@ -24,7 +25,7 @@ pub(crate) fn schedule(context: &Rc<Context>, broker: &Rc<Broker>, queue: &Rc<st
         let timer = Rc::new(Timer::default());
         let queue = Rc::clone(queue);
         let running = Rc::clone(&timer);
-        context.spawn_for(broker, async move |context, broker| {
+        spawn_for(context, broker, async move |context, broker| {
             run(context, broker, &running, &queue).await;
             broker.timers.borrow_mut().remove(&queue);
         });

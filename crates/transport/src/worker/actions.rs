@@ -12,6 +12,7 @@ use crate::api::log_code::LogCode;
 use crate::broker::{Broker, Purpose};
 use crate::context::Context;
 use crate::routing::{Action, BrokerId, ConnectionState, Message, OnFailure, Tracking};
+use crate::tasks::supervisor::spawn;
 use crate::tasks::{self, old_writer, timer};
 use crate::{Failure, Notification};
 
@@ -260,7 +261,9 @@ fn on_state_changed(context: &Rc<Context>, broker: &Rc<Broker>, state: Connectio
                 context.brokers.borrow_mut().remove(&broker.id);
             }
             let endpoint = Arc::clone(&broker.endpoint);
-            context.spawn(async move |context| await_return(context, &endpoint).await);
+            spawn(context, async move |context| {
+                await_return(context, &endpoint).await
+            });
         }
     }
     broker.state_changed.notify_waiters();

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use crate::api::mailbox::{Input, Mailbox};
 use crate::context::Context;
 use crate::leases::LeaseTable;
+use crate::tasks::supervisor::spawn;
 use crate::tasks::{presence, subscription};
 use crate::{Command, Settings};
 
@@ -26,7 +27,7 @@ const READER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
     let context = Context::new(settings, mailbox, actions::execute);
     let main = async {
-        context.spawn(async |context| {
+        spawn(&context, async |context| {
             let mut expects_batch = false;
             loop {
                 let inputs = context.mailbox.receive(expects_batch).await;
@@ -50,16 +51,16 @@ pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
                 input::process(context, inputs);
             }
         });
-        context.spawn(async |context| {
+        spawn(&context, async |context| {
             loop {
                 sleep(context.settings.routing.tick_interval).await;
                 tick(context);
             }
         });
         if context.settings.routing.is_at_least_once() {
-            context.spawn(presence::keep_refreshing);
-            context.spawn(presence::keep_looking_up);
-            context.spawn(async |context| {
+            spawn(&context, presence::keep_refreshing);
+            spawn(&context, presence::keep_looking_up);
+            spawn(&context, async |context| {
                 loop {
                     sleep(READER_CHECK_INTERVAL).await;
                     report_reply_readers(context);

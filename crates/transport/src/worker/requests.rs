@@ -26,6 +26,7 @@ use crate::leases::{LeaseTable, QueueSettings};
 use crate::receiver::Receiver;
 use crate::routing::{Message, Router, Time};
 use crate::tasks::broker_io::probe;
+use crate::tasks::supervisor::{catch_panic, spawn};
 use crate::tasks::{lease_manager, presence, publish, put_back, subscription};
 use crate::{Failure, Notification, ReceiverKind, Request};
 
@@ -43,9 +44,7 @@ pub(super) fn begin(context: &Rc<Context>, id: u64, request: Request) {
     let mut task = Box::pin(async move {
         let bug = || Err((Failure::OutcomeUnknown, "a bug in the transport".to_owned()));
         // Each wrapper would hold its own copy of a future that isn't boxed.
-        let served = context
-            .catch_panic(Box::pin(serve(&context, id, request)))
-            .await;
+        let served = catch_panic(&context, Box::pin(serve(&context, id, request))).await;
         if let Some(result) = served.unwrap_or_else(|| Some(bug())) {
             context.emit(Notification::Done(id, result));
         }
@@ -81,7 +80,7 @@ async fn serve(
                 .iter()
                 .for_each(|broker| receiver.attach(context, broker));
             let opened = Rc::clone(&receiver);
-            context.spawn(async move |context| {
+            spawn(context, async move |context| {
                 let waiting = presence::enable_after_discovery(context, &opened);
                 opened.closed.run_until_cancelled(waiting).await;
             });

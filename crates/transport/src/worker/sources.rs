@@ -14,6 +14,7 @@ use tracing::debug;
 use crate::broker::{Broker, endpoint};
 use crate::context::Context;
 use crate::routing::{ConnectionState, StateInput};
+use crate::tasks::supervisor::spawn_for;
 use crate::tasks::{self, listed};
 use crate::{BrokerAddress, Membership};
 
@@ -75,7 +76,7 @@ pub(super) fn on_source(context: &Rc<Context>, address: BrokerAddress, membershi
     // If the broker's host rebooted, the writer is half-open. Sending a command forces it to close.
     drop(broker.execute(context, &[cmd("PING")]));
     if membership == Membership::Unlisted {
-        context.spawn_for(&broker, async |context, broker| {
+        spawn_for(context, &broker, async |context, broker| {
             listed::drop_when_empty(context, broker).await
         });
     }

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Reader;
 use crate::client::resp::Reply;
+use crate::tasks::supervisor::spawn_once;
 
 impl Reader {
     /// Waits for the next reply, which may block in Redis for `block_time`.
@@ -67,7 +68,7 @@ impl Reader {
     fn settle_in_background(&mut self) {
         if let Some((offer, _)) = self.running.take() {
             let deliverer = self.deliverer.clone();
-            self.deliverer.context.spawn_once(async move {
+            spawn_once(&self.deliverer.context, async move {
                 deliverer.settle(offer, None, async || Vec::new()).await;
             });
         }

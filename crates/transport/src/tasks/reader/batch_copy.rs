@@ -36,6 +36,7 @@ use crate::scripts::{POP_MORE, RESTORE_BATCH};
 use crate::system::random;
 use crate::tasks::delivery::Deliverer;
 use crate::tasks::put_back::{MARKER_TTL_MS, PutBack, RETRY_TIME};
+use crate::tasks::supervisor::spawn_once;
 
 /// How long a copy lasts if its reader can't reach the broker. Only a process that's killed during a
 /// backlog leaves one behind.
@@ -160,7 +161,7 @@ pub(super) fn restore_if_unanswered(
     let put_back = PutBack::new(context, receiver, &link.broker, 0);
     let (shared, watch) = (Rc::clone(context), Rc::clone(watch));
     let (queue, broker) = (Rc::clone(&receiver.queue), Rc::clone(&link.broker));
-    context.spawn_once(async move {
+    spawn_once(context, async move {
         let mut claimed = None;
         let script = || {
             // Claim the batch as late as possible. Until then, the old connection may deliver it.
