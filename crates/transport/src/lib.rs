@@ -15,7 +15,7 @@
 //! | `handle.rs` | The public [`Transport`] handle, which runs on the user's thread |
 //! | `worker/` | The main loops, which execute the user's commands and the router's actions |
 //! | `tasks/` | Network I/O: writers, readers, subscriptions, lease commands and timers |
-//! | `context.rs` | State shared by all tasks |
+//! | `context.rs`, `log.rs` | State shared by all tasks, and the user's log |
 //! | `receiver.rs`, `broker/` | Per-receiver and per-broker state, and the commands sent for the router |
 //! | `admission.rs`, `start_timeout.rs` | How many messages may start, and how long they wait for a blocked event loop |
 //! | `leases/` | Owns each message once it's read: leases, `concurrency`, timeouts and duplicates. Does no I/O |
@@ -75,6 +75,7 @@ mod context;
 mod events;
 mod handle;
 mod leases;
+mod log;
 mod packet;
 mod receiver;
 mod recent_map;

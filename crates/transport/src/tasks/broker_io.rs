@@ -11,6 +11,7 @@ use std::time::Duration;
 use std::{io, slice};
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use imqueue_redis::RedisErrorKind;
 use imqueue_redis::keys::{OUTBOX_WRITER, scratch_key};
 use redis::{Cmd, cmd};
 use tokio::sync::oneshot;
@@ -26,7 +27,7 @@ use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::routing::{BrokerId, ConnectionState, Router, Time, is_not_primary};
 use crate::system::random;
-use crate::{Auth, Membership};
+use crate::{Auth, LogCause, Membership};
 
 /// How much longer a silent connection gets once another one to the same broker has worked. The
 /// broker may have just woken up, with the old reply still on its way.
@@ -49,6 +50,22 @@ pub(crate) enum ExecuteError {
 }
 
 impl Broker {
+    /// Records and logs a failed attempt to connect.
+    pub(crate) fn connection_failed(&self, context: &Context, error: &io::Error) {
+        let problem = format!("cannot connect ({})", describe(error));
+        self.record_error(&problem);
+        context
+            .last_failure
+            .replace(Some(format!("{}: {problem}", self.endpoint)));
+        // A broker that has left the fleet is expected to stop.
+        if !self.has_left.get() {
+            let kind = RedisErrorKind::of(&error.to_string());
+            let cause =
+                (kind == RedisErrorKind::PasswordMissing).then_some(LogCause::PasswordMissing);
+            context.log.connection_failed(self, &problem, cause);
+        }
+    }
+
     /// Opens another connection to the same Redis as the writer, and returns it with the reply to
     /// `first`. `queue` and `role` go in the client name.
     pub(crate) async fn connect(

@@ -36,7 +36,9 @@ pub(crate) async fn watch(context: &Context, broker: &Broker) {
                     "Redis has evicted {count} keys since it started, so messages may be lost. \
                      Its maxmemory-policy is {policy}: set it to noeviction"
                 );
-                context.log_about(broker, Level::Warn, LogCode::KeysEvicted, problem);
+                context
+                    .log
+                    .about(broker, Level::Warn, LogCode::KeysEvicted, problem);
             }
             known_count = count;
         }

@@ -167,7 +167,8 @@ impl LeaseManager<'_> {
                 describe(error)
             );
             self.context
-                .log_about(self.broker, Level::Warn, LogCode::LeasesStalled, problem);
+                .log
+                .about(self.broker, Level::Warn, LogCode::LeasesStalled, problem);
         }
     }
 
@@ -190,7 +191,7 @@ impl LeaseManager<'_> {
                     backoff = Backoff::new();
                 }
                 Err(error) => {
-                    self.context.connection_failed(self.broker, &error);
+                    self.broker.connection_failed(self.context, &error);
                     backoff.wait(self.broker, "leases", &describe(&error)).await;
                 }
             }
@@ -263,11 +264,13 @@ impl LeaseManager<'_> {
             let consequence =
                 "failures may not be counted, and leases may not be renewed or returned";
             self.context
-                .warn_forbidden(self.broker, "EVAL or another lease command", consequence);
+                .log
+                .forbidden(self.broker, "EVAL or another lease command", consequence);
         } else if let Some(error) = replies.iter().find_map(Reply::error) {
             let problem = format!("Redis rejected a lease command: {error}");
             self.context
-                .log_about(self.broker, Level::Warn, LogCode::LeaseFailed, problem);
+                .log
+                .about(self.broker, Level::Warn, LogCode::LeaseFailed, problem);
         }
         Ok(replies)
     }

@@ -51,7 +51,7 @@ impl Receiver {
                      had no copy on another",
                     receiver.queue
                 );
-                context.log_about(
+                context.log.about(
                     &link.broker,
                     Level::Warn,
                     LogCode::SubscriptionInterrupted,
@@ -119,7 +119,7 @@ impl Receiver {
             let was_open = opened.is_ok();
             let reason = match (opened, &self.kind) {
                 (Err(error), _) => {
-                    context.connection_failed(broker, &error);
+                    broker.connection_failed(context, &error);
                     describe(&error)
                 }
                 (Ok((connection, id)), ReceiverKind::Reader(_)) => {
@@ -135,7 +135,7 @@ impl Receiver {
                              It missed any events that had no copy on another broker",
                             self.queue
                         );
-                        context.log_about(
+                        context.log.about(
                             broker,
                             Level::Warn,
                             LogCode::SubscriptionInterrupted,

@@ -146,5 +146,7 @@ pub(crate) async fn drop_when_empty(context: &Context, broker: &Broker) {
 /// Logs why an unlisted broker is being dropped.
 pub(crate) fn log_drop(context: &Context, broker: &Broker, level: Level, cause: &str) {
     let line = format!("dropping this broker, which is no longer in DNS and {cause}");
-    context.log_about(broker, level, LogCode::BrokerUnlisted, line);
+    context
+        .log
+        .about(broker, level, LogCode::BrokerUnlisted, line);
 }

@@ -180,6 +180,8 @@ async fn ask(
 fn warn_if_forbidden(context: &Context, broker: &Broker, replies: &[Reply]) {
     if replies.iter().any(Reply::is_forbidden) {
         let consequence = "\"atLeastOnce\" can't detect a broker that nobody reads";
-        context.warn_forbidden(broker, "SET or EXISTS on a presence key", consequence);
+        context
+            .log
+            .forbidden(broker, "SET or EXISTS on a presence key", consequence);
     }
 }

@@ -108,12 +108,16 @@ impl Publisher<'_> {
             }
             (Err(Unconfirmed { cause, .. }), None, false) => {
                 let line = format!("{channel}: an event may not have been delivered: {cause}");
-                context.log(Level::Error, LogCode::PublishFailed, line, 1);
+                context
+                    .log
+                    .write(Level::Error, LogCode::PublishFailed, line, 1);
             }
             (Err(Unconfirmed { cause, .. }), None, true) => self.log_skipped(&cause),
             (Ok(()), _, false) if !event.fans_out => {
                 let line = format!("an event on {channel} had no subscriber");
-                context.log(Level::Warn, LogCode::NoSubscriber, line, 0);
+                context
+                    .log
+                    .write(Level::Warn, LogCode::NoSubscriber, line, 0);
             }
             (Ok(()), ..) => {}
         }
@@ -123,7 +127,8 @@ impl Publisher<'_> {
         let channel = &self.event.channel;
         let line = format!("one copy of an event on {channel} may be lost: {cause}");
         self.context
-            .log(Level::Warn, LogCode::BrokerSkipped, line, 0);
+            .log
+            .write(Level::Warn, LogCode::BrokerSkipped, line, 0);
     }
 
     /// Sends both copies. Fails unless the original is confirmed, as stock subscribers need it.

@@ -134,7 +134,9 @@ impl PutBack {
                         let problem = format!(
                             "a batch from {queue} got no reply, and cannot be restored yet: {error}"
                         );
-                        context.log_about(&broker, Level::Warn, LogCode::PopUnanswered, problem);
+                        context
+                            .log
+                            .about(&broker, Level::Warn, LogCode::PopUnanswered, problem);
                     }
                     // Reconnecting has a backoff of its own.
                     Err(_) => continue,
@@ -155,7 +157,9 @@ impl PutBack {
         let line = format!(
             "{endpoint}: {count} messages were requeued to {queue}, but the broker did not confirm it"
         );
-        context.log(Level::Error, LogCode::RequeueFailed, line, 0);
+        context
+            .log
+            .write(Level::Error, LogCode::RequeueFailed, line, 0);
     }
 
     /// `None` if the broker has been dropped, so there's no point in waiting.

@@ -66,7 +66,9 @@ fn subscribe_to_both(channel: &str) -> Cmd {
 
 pub(crate) fn warn_spare_forbidden(context: &Context, broker: &Broker) {
     let consequence = "events can be lost when one broker fails";
-    context.warn_forbidden(broker, "a spare channel", consequence);
+    context
+        .log
+        .forbidden(broker, "a spare channel", consequence);
 }
 
 /// Calls the inbox, then passes the events that it has released to the user.
@@ -282,7 +284,7 @@ impl Subscription<'_> {
                     inbox.receive(receiver.id, link.broker.id, payload, is_subscribing)
                 });
             }
-            [_, channel, Reply::TooLarge(bytes)] => context.log_too_large(
+            [_, channel, Reply::TooLarge(bytes)] => context.log.too_large(
                 &link.broker,
                 &receiver.queue,
                 *bytes,

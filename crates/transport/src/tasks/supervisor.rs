@@ -59,7 +59,7 @@ pub(crate) async fn catch_panic<T>(context: &Context, task: impl Future<Output =
             "the transport hit a bug but is still running: {}",
             panic_text(&*panic)
         );
-        context.log(Level::Error, LogCode::Panic, message, 0);
+        context.log.write(Level::Error, LogCode::Panic, message, 0);
     };
     result.map_err(report).ok()
 }

@@ -112,7 +112,7 @@ impl Broker {
                 }
                 Err(error) => {
                     if membership != Some(Membership::Down) {
-                        context.connection_failed(self, &error);
+                        self.connection_failed(context, &error);
                     }
                     if error.kind() == ErrorKind::ConnectionRefused {
                         return "the port is closed";
@@ -165,7 +165,9 @@ impl Broker {
             && !is_same_redis
         {
             let line = format!("its name now resolves to {peer} instead of {old_address}");
-            context.log_about(self, Level::Info, LogCode::DnsChanged, line);
+            context
+                .log
+                .about(self, Level::Info, LogCode::DnsChanged, line);
             listed::abandon(context, self, old_address, old_run_id);
         }
     }
@@ -287,7 +289,7 @@ impl Broker {
                 let (replies, optional) = replies.split_at(replies.len() - optional);
                 if replies.iter().any(Reply::is_forbidden) {
                     let consequence = "\"atLeastOnce\" keeps plain messages longer, and repeats more of them after a crash";
-                    context.warn_forbidden(
+                    context.log.forbidden(
                         self,
                         "EVAL, LPOS or another polling command",
                         consequence,
@@ -297,7 +299,9 @@ impl Broker {
                 {
                     let problem =
                         format!("Redis rejected a poll that \"atLeastOnce\" needs: {error}");
-                    context.log_about(self, Level::Warn, LogCode::PollRejected, problem);
+                    context
+                        .log
+                        .about(self, Level::Warn, LogCode::PollRejected, problem);
                 }
                 let (result, replication) = poll_result(replies, optional);
                 self.on_replication(context, replication);
@@ -310,7 +314,7 @@ impl Broker {
                 if reply.is_forbidden() {
                     let consequence =
                         "\"atLeastOnce\" may repeat delayed messages after a broker fails";
-                    context.warn_forbidden(self, "ZSCORE", consequence);
+                    context.log.forbidden(self, "ZSCORE", consequence);
                 }
                 Outcome::Found(
                     replies
@@ -323,7 +327,9 @@ impl Broker {
             (Purpose::Move, reply) => {
                 if reply.is_forbidden() {
                     let consequence = "messages stay on a broker where nobody reads them";
-                    context.warn_forbidden(self, "EVAL, LPOS or LREM", consequence);
+                    context
+                        .log
+                        .forbidden(self, "EVAL, LPOS or LREM", consequence);
                 }
                 self.record_error(reply.error().unwrap_or("an unexpected reply"));
                 Outcome::Other

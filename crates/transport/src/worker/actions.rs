@@ -60,7 +60,9 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
         Action::JobsParked(cause) => {
             let line =
                 format!("no broker accepts jobs, so they are waiting in this process: {cause}");
-            context.log(Level::Warn, LogCode::JobsBlocked, line, 0);
+            context
+                .log
+                .write(Level::Warn, LogCode::JobsBlocked, line, 0);
         }
         Action::Dequeued(bytes) => drop(context.mailbox.unsent_bytes.fetch_sub(bytes, Relaxed)),
         Action::Confirmed(id, messages) => on_confirmed(context, id, &messages),
@@ -84,7 +86,9 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
         Action::LastBrokerTimedOut(id) => with_broker(id, &|broker| {
             let problem =
                 "this broker is not responding, and no other broker is available".to_owned();
-            context.log_about(broker, Level::Warn, LogCode::AllBrokersHung, problem);
+            context
+                .log
+                .about(broker, Level::Warn, LogCode::AllBrokersHung, problem);
         }),
         Action::OutboxOverflowed(count) => log_full_outbox(context, count),
     }
@@ -129,7 +133,7 @@ fn on_failed(
         let mut cause = cause.clone().unwrap_or_else(|| context.last_failure());
         if messages[0].lacks_room() {
             let line = format!("{OUTBOX_IS_FULL}, so new jobs are being refused: {cause}");
-            context.log(
+            context.log.write(
                 Level::Warn,
                 LogCode::JobsRefused,
                 line,
@@ -164,7 +168,7 @@ fn on_replies_stalled(context: &Context, replies: &[Rc<Message>], cause: &str, i
     }
     let queue = &replies[0].key;
     let line = format!("replies for {queue} are waiting because no broker accepts them: {cause}");
-    context.log(
+    context.log.write(
         Level::Warn,
         LogCode::RepliesBlocked,
         line,
@@ -177,26 +181,25 @@ fn log_resent_calls(context: &Context, endpoint: Arc<str>, count: usize) {
         "{endpoint} has restarted or cannot be read, so {count} unanswered calls are being \
          resent. They may run twice"
     );
-    context.emit(Notification::Log {
-        level: Level::Warn,
-        code: LogCode::CallsResent,
-        subject: endpoint,
+    context.log.write_for(
+        endpoint,
+        Level::Warn,
+        LogCode::CallsResent,
         message,
-        count: count as u64,
-        cause: None,
-    });
+        count as u64,
+    );
 }
 
 fn log_unread_queue(context: &Context, broker: &Broker, queue: &str) {
     let endpoint = &broker.endpoint;
-    context.emit(Notification::Log {
-        level: Level::Warn,
-        code: LogCode::QueueUnread,
-        subject: format!("{endpoint} {queue}").into(),
-        message: format!("{endpoint}: nobody reads {queue} on this broker, so its messages go to other brokers. Check that its consumers can discover and reach this one"),
-        count: 0,
-        cause: None,
-    });
+    let subject = format!("{endpoint} {queue}").into();
+    let message = format!(
+        "{endpoint}: nobody reads {queue} on this broker, so its messages go to other brokers. \
+         Check that its consumers can discover and reach this one"
+    );
+    context
+        .log
+        .write_for(subject, Level::Warn, LogCode::QueueUnread, message, 0);
 }
 
 fn log_full_outbox(context: &Context, count: u64) {
@@ -204,7 +207,9 @@ fn log_full_outbox(context: &Context, count: u64) {
         "{OUTBOX_IS_FULL}, so it evicted its copies of {count} messages, which can no longer be \
          resent"
     );
-    context.log(Level::Warn, LogCode::OutboxFull, line, count);
+    context
+        .log
+        .write(Level::Warn, LogCode::OutboxFull, line, count);
 }
 
 /// Reports the tracked messages as confirmed, and wakes the event loop if a caller is waiting.

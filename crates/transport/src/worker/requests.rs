@@ -242,7 +242,9 @@ async fn sum(context: &Context, command: Cmd, limit: Duration) -> Option<u64> {
             _ => "no reply".to_owned(),
         };
         let problem = format!("queueLength() or clear() skipped this broker: {cause}");
-        context.log_about(&broker, Level::Warn, LogCode::BrokerSkipped, problem);
+        context
+            .log
+            .about(&broker, Level::Warn, LogCode::BrokerSkipped, problem);
         None
     };
     join_all(
@@ -359,7 +361,7 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
     {
         let problem =
             "a pop got no reply before shutdown. If Redis had handed out messages, they are lost";
-        context.log_about(
+        context.log.about(
             broker,
             Level::Warn,
             LogCode::PopUnanswered,
@@ -368,6 +370,8 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
     }
     if let count @ 1.. = context.unconfirmed_events.borrow().len() as u64 {
         let line = format!("{count} events were still unconfirmed at shutdown");
-        context.log(Level::Error, LogCode::PublishFailed, line, count);
+        context
+            .log
+            .write(Level::Error, LogCode::PublishFailed, line, count);
     }
 }

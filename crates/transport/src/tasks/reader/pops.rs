@@ -288,7 +288,9 @@ impl Reader {
             false => "The message is dropped",
         };
         let Deliverer { context, link, .. } = &self.deliverer;
-        context.log_too_large(&link.broker, &receiver.queue, *bytes, consequence, 1);
+        context
+            .log
+            .too_large(&link.broker, &receiver.queue, *bytes, consequence, 1);
         Some(Bytes::new())
     }
 
@@ -297,7 +299,9 @@ impl Reader {
             self.pacing.allows_scripts = false;
             let consequence = "each read takes at most two messages";
             let Deliverer { context, link, .. } = &self.deliverer;
-            context.warn_forbidden(&link.broker, "EVAL, LMOVE, SET or DEL", consequence);
+            context
+                .log
+                .forbidden(&link.broker, "EVAL, LMOVE, SET or DEL", consequence);
         }
     }
 }

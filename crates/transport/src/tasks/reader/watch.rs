@@ -76,7 +76,9 @@ pub(super) async fn warn_lost_pop(
             .as_deref()
             .unwrap_or("the connection has been silent for five minutes")
     );
-    context.log_about(&link.broker, Level::Warn, LogCode::PopUnanswered, problem);
+    context
+        .log
+        .about(&link.broker, Level::Warn, LogCode::PopUnanswered, problem);
 }
 
 /// Resolves when the reader's connection is silent even though the writer gets replies.

@@ -60,7 +60,8 @@ impl Sweep<'_> {
         {
             let line = format!("cleanup deleted {count} orphaned keys, such as {example}");
             self.context
-                .log_about(self.broker, Level::Info, LogCode::CleanedUp, line);
+                .log
+                .about(self.broker, Level::Info, LogCode::CleanedUp, line);
         }
         Some(())
     }

@@ -211,7 +211,8 @@ impl Sweep<'_> {
             let problem = "too many connections to list, so \"cleanup\" deletes nothing, and \
                            leases held by dead stock services are returned late";
             self.context
-                .log_about(broker, Level::Warn, LogCode::SweepRejected, problem.into());
+                .log
+                .about(broker, Level::Warn, LogCode::SweepRejected, problem.into());
         }
         let clients = ClientName::parse_list(&String::from_utf8_lossy(list.bytes()?));
         clients
@@ -238,7 +239,7 @@ impl Sweep<'_> {
         if reply.is_forbidden() {
             let consequence = "\"cleanup\" deletes nothing, and leases held by dead stock services are \
                  returned late or never";
-            self.context.warn_forbidden(
+            self.context.log.forbidden(
                 broker,
                 "SCAN, CLIENT LIST or another sweep command",
                 consequence,
@@ -249,7 +250,8 @@ impl Sweep<'_> {
             let problem =
                 format!("Redis rejected a command needed for \"cleanup\" or leases: {error}");
             self.context
-                .log_about(broker, Level::Warn, LogCode::SweepRejected, problem);
+                .log
+                .about(broker, Level::Warn, LogCode::SweepRejected, problem);
             return None;
         }
         Some(reply)
