@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use tokio::select;
 use tokio::time::Instant;
@@ -51,6 +52,17 @@ pub(crate) struct Link {
     pub(crate) ready: CancellationToken,
     /// Canceled when the link's task exits.
     pub(crate) done: CancellationToken,
+}
+
+/// A requeue or restore in progress, which `tasks/put_back.rs` carries out. Until it's dropped,
+/// `destroy()` and a shutdown wait for it.
+pub(crate) struct PutBack {
+    pub(crate) queue: Rc<str>,
+    pub(crate) endpoint: Arc<str>,
+    /// The ID of the reader's queue, unless it only gets replies.
+    pub(crate) sender: Option<u32>,
+    /// How many messages are being requeued. A restore doesn't know.
+    pub(crate) count: usize,
 }
 
 impl Receiver {

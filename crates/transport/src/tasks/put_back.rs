@@ -20,7 +20,7 @@ use crate::broker::Broker;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::context::Context;
-use crate::receiver::Receiver;
+use crate::receiver::{PutBack, Receiver};
 use crate::routing::ConnectionState;
 use crate::scripts::PUSH_FRONT;
 use crate::system::random;
@@ -32,16 +32,6 @@ pub(crate) const RETRY_TIME: Duration = Duration::from_secs(300);
 pub(crate) const MARKER_TTL_MS: u64 = 3_600_000;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// A requeue or restore in progress. Until it's dropped, `destroy()` and a shutdown wait for it.
-pub(crate) struct PutBack {
-    queue: Rc<str>,
-    endpoint: Arc<str>,
-    /// The ID of the reader's queue, unless it only gets replies.
-    sender: Option<u32>,
-    /// How many messages are being requeued. A restore doesn't know.
-    count: usize,
-}
 
 /// Whether messages made it back into their broker's queue.
 pub(crate) enum RequeueOutcome {

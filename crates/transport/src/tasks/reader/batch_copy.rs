@@ -31,11 +31,11 @@ use crate::broker::copy_method::CopyMethod;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::context::Context;
-use crate::receiver::{Link, Receiver};
+use crate::receiver::{Link, PutBack, Receiver};
 use crate::scripts::{POP_MORE, RESTORE_BATCH};
 use crate::system::random;
 use crate::tasks::delivery::Deliverer;
-use crate::tasks::put_back::{MARKER_TTL_MS, PutBack, RETRY_TIME};
+use crate::tasks::put_back::{MARKER_TTL_MS, RETRY_TIME};
 use crate::tasks::supervisor::spawn_once;
 
 /// How long a copy lasts if its reader can't reach the broker. Only a process that's killed during a
