@@ -17,6 +17,7 @@ use redis::Cmd;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tracing::debug;
 
 use self::writer::Pending;
@@ -68,8 +69,9 @@ pub(crate) struct Broker {
     /// or this broker is a duplicate on standby.
     pub(crate) has_failed: Cell<bool>,
     pub(crate) writer: RefCell<Option<Writer>>,
-    /// The number of in-flight pops without a lease, excluding those on reply queues.
-    pub(crate) unleased_pops: Cell<usize>,
+    /// Counts the in-flight pops without a lease, so that a shutdown can warn about them. Those on
+    /// reply queues don't count, since their clients shut down along with the transport.
+    pub(crate) unleased_pops: TaskTracker,
     /// Timers for the delayed messages that we sent to this broker, by queue.
     pub(crate) timers: RefCell<HashMap<Rc<str>, Rc<Timer>>>,
     /// Wakes this broker's lease manager.
@@ -107,7 +109,7 @@ impl Broker {
             state_changed: Notify::new(),
             has_failed: Cell::new(false),
             writer: RefCell::new(None),
-            unleased_pops: Cell::new(0),
+            unleased_pops: TaskTracker::new(),
             timers: RefCell::default(),
             has_lease_work: Notify::new(),
             lease_waiters: RefCell::default(),

@@ -9,12 +9,16 @@ mod channels;
 mod id;
 mod inbox;
 mod lag;
+mod state;
 #[cfg(test)]
 mod tests;
+mod unconfirmed;
 
-pub(crate) use channels::{Channel, Channels};
+pub(crate) use channels::Channel;
 pub(crate) use inbox::Inbox;
-pub(crate) use lag::{Backlogs, Lag};
+pub(crate) use lag::Lag;
+pub(crate) use state::{Publishing, Subscribing};
+pub(crate) use unconfirmed::EarlierEvents;
 
 /// Returns the channel for an event's *spare* copy, which stock subscribers don't listen to.
 ///

@@ -1,8 +1,10 @@
 use std::time::Duration;
 
+use super::channels::Channels;
 use super::id::EventId;
 use super::inbox::MAX_GAPS;
-use super::{Backlogs, Channels, Inbox, Lag, spare_channel};
+use super::lag::Backlogs;
+use super::{Inbox, Lag, spare_channel};
 
 const TICK: Duration = Duration::from_millis(50);
 const LIMIT: Duration = Duration::from_millis(300);

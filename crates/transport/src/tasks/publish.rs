@@ -66,6 +66,26 @@ impl Unconfirmed {
 /// The number of subscribers that one copy reached.
 type Outcome = Result<u64, Unconfirmed>;
 
+/// Counts an event toward the limit on waiting messages, until it's dropped at the end of its turn.
+struct Waiting<'a> {
+    context: &'a Context,
+    bytes: usize,
+}
+
+impl<'a> Waiting<'a> {
+    fn new(context: &'a Context, bytes: usize) -> Self {
+        context.router.borrow_mut().waiting_bytes.events += bytes;
+        Self { context, bytes }
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.context.publishing.awaited_broker.set(None);
+        self.context.router.borrow_mut().waiting_bytes.events -= self.bytes;
+    }
+}
+
 /// One call to `publish()`.
 struct Publisher<'a> {
     context: &'a Context,
@@ -86,15 +106,15 @@ pub(crate) async fn publish(context: &Context, request: u64, event: Publication)
         request: Cell::new(Some(request)),
         has_subscribers: Cell::new(false),
     };
-    let unconfirmed = &context.unconfirmed_events;
-    unconfirmed
+    let _unconfirmed = context
+        .publishing
+        .unconfirmed
         .borrow_mut()
-        .insert(request, publisher.event.sender);
+        .track(publisher.event.sender);
     let result = match publisher.event.fans_out {
         true => Box::pin(publisher.fan_out()).await,
         false => publisher.send_through_two().await,
     };
-    unconfirmed.borrow_mut().remove(&request);
     publisher.report(result);
 }
 
@@ -299,7 +319,7 @@ impl Publisher<'_> {
     }
 
     fn channel(&self) -> RefMut<'_, Channel> {
-        let channels = self.context.channels.borrow_mut();
+        let channels = self.context.publishing.channels.borrow_mut();
         RefMut::map(channels, |channels| channels.get(&self.event.channel))
     }
 
@@ -323,7 +343,7 @@ impl Publisher<'_> {
     /// that queue's messages do.
     fn may_wait(&self) -> bool {
         let limit = self.context.router.borrow().closing_timeout();
-        let closed = self.context.closed_senders.borrow();
+        let closed = self.context.publishing.closed_senders.borrow();
         let is_overdue = |(time, seq): &(Instant, u64)| self.seq < *seq && time.elapsed() > limit;
         self.context.is_silence_excused() && !closed.get(&self.event.sender).is_some_and(is_overdue)
     }
@@ -363,7 +383,7 @@ impl Publisher<'_> {
             Err(Unconfirmed::new(Failure::OutcomeUnknown, cause))
         };
         let is_stalled = || {
-            let awaited = context.awaited_event_broker.get();
+            let awaited = context.publishing.awaited_broker.get();
             awaited
                 .and_then(|id| context.broker(id))
                 .is_some_and(|broker| context.health(&broker).is_hung)
@@ -374,13 +394,12 @@ impl Publisher<'_> {
             return unsent("no broker is responding, and there's no room for more to wait");
         }
         let began_at = Instant::now();
-        let bytes = EVENT_OVERHEAD + self.event.payload.len();
-        context.router.borrow_mut().waiting_bytes.events += bytes;
-        let _turn = context.publish_lock.lock().await;
-        let result = loop {
+        let _waiting = Waiting::new(context, EVENT_OVERHEAD + self.event.payload.len());
+        let _turn = context.publishing.turn.lock().await;
+        loop {
             let picked = self.pick(tried);
             let awaited = picked.as_ref().map(|broker| broker.id);
-            context.awaited_event_broker.set(awaited);
+            context.publishing.awaited_broker.set(awaited);
             match picked {
                 Some(broker) if self.has_room(&broker) => match copies_must_wait(broker.id) {
                     false => break Ok(broker),
@@ -404,10 +423,7 @@ impl Publisher<'_> {
                 }
                 None => sleep(config.tick_interval).await,
             }
-        };
-        context.awaited_event_broker.set(None);
-        context.router.borrow_mut().waiting_bytes.events -= bytes;
-        result
+        }
     }
 
     /// Like [`send`](Self::send), and resolves `publish()` once the copy is confirmed.

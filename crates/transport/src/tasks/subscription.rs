@@ -73,7 +73,7 @@ pub(crate) fn warn_spare_forbidden(context: &Context, broker: &Broker) {
 
 /// Calls the inbox, then passes the events that it has released to the user.
 pub(crate) fn inbox<T>(context: &Context, operation: impl FnOnce(&mut Inbox) -> T) -> T {
-    let mut inbox = context.inbox.borrow_mut();
+    let mut inbox = context.subscribing.inbox.borrow_mut();
     let result = operation(&mut inbox);
     if !inbox.ready.is_empty() {
         context.mailbox.emit_events(inbox.ready.drain(..));
@@ -153,7 +153,7 @@ struct Subscription<'a> {
 
 impl Drop for Subscription<'_> {
     fn drop(&mut self) {
-        let mut backlogs = self.context.event_backlogs.borrow_mut();
+        let mut backlogs = self.context.subscribing.backlogs.borrow_mut();
         backlogs.set(self.link.broker.id, self.receiver.id, false);
     }
 }
@@ -245,7 +245,7 @@ impl Subscription<'_> {
     /// Leaves the spare channel if the subscriber is behind, and joins it again if not.
     fn update_spare(&mut self) {
         let context = self.context;
-        let mut backlogs = context.event_backlogs.borrow_mut();
+        let mut backlogs = context.subscribing.backlogs.borrow_mut();
         backlogs.set(self.link.broker.id, self.receiver.id, self.lag.is_behind);
         let has_backlog = self.lag.is_behind || backlogs.is_link_full;
         let is_behind = |limit| has_backlog || context.mailbox.event_bytes() > limit;
@@ -333,5 +333,5 @@ fn is_full(context: &Context) -> bool {
 }
 
 fn has_too_many_early(context: &Context) -> bool {
-    context.inbox.borrow().early_bytes() > MAX_EARLY_BYTES
+    context.subscribing.inbox.borrow().early_bytes() > MAX_EARLY_BYTES
 }

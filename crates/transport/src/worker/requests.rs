@@ -22,6 +22,7 @@ use crate::broker::Broker;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::context::Context;
+use crate::events::EarlierEvents;
 use crate::leases::{LeaseTable, QueueSettings};
 use crate::receiver::Receiver;
 use crate::routing::{Message, Router, Time};
@@ -115,26 +116,28 @@ async fn serve(
             return Some(Ok(count as u64));
         }
         Request::FinalFlush => {
+            let events = unconfirmed_events(context, |_| true);
             let brokers = context.brokers();
             join_all(brokers.iter().map(|broker| check_on_jobs(context, broker))).await;
             flushed(context, seq).await;
-            flush(context, |_, _| !has_events(context, seq, |_| true)).await;
+            flush(context, |_, _| events.remaining() == 0).await;
         }
         Request::CloseSender(sender, grace) => {
             let closed_at = (Instant::now(), seq);
+            let events = unconfirmed_events(context, |id| id == sender);
             context
+                .publishing
                 .closed_senders
                 .borrow_mut()
                 .insert(sender, closed_at);
             let close = |router: &mut Router, now| {
-                router.close_sender(sender, seq, grace, now)
-                    && !has_events(context, seq, |id| id == sender)
+                router.close_sender(sender, seq, grace, now) && events.remaining() == 0
             };
             let mut closed = pin!(flush(context, close));
             select! {
                 biased;
                 () = &mut closed => {}
-                count = stalled(context, sender, seq, grace), if !grace.is_zero() => {
+                count = stalled(context, sender, seq, &events, grace), if !grace.is_zero() => {
                     context.emit(Notification::Done(seq, Ok(count as u64)));
                     // The sender counts as closing until its messages are settled.
                     closed.await;
@@ -188,10 +191,8 @@ async fn flushed(context: &Context, seq: u64) -> usize {
     }
 }
 
-/// Whether any event before `seq` from a matching sender is still unconfirmed.
-fn has_events(context: &Context, seq: u64, matches: impl Fn(u32) -> bool) -> bool {
-    let events = context.unconfirmed_events.borrow();
-    events.range(..seq).any(|(_, sender)| matches(*sender))
+fn unconfirmed_events(context: &Context, matches: impl Fn(u32) -> bool) -> EarlierEvents {
+    context.publishing.unconfirmed.borrow_mut().so_far(matches)
 }
 
 /// Waits for a broker that has our jobs to answer. If it doesn't, the router moves them.
@@ -209,16 +210,19 @@ fn count_outstanding(context: &Context, matches: impl Fn(&Message) -> bool) -> u
 }
 
 /// Resolves once none of a sender's messages has been settled for `limit`, with how many are left.
-async fn stalled(context: &Context, sender: u32, seq: u64, limit: Duration) -> usize {
+async fn stalled(
+    context: &Context,
+    sender: u32,
+    seq: u64,
+    events: &EarlierEvents,
+    limit: Duration,
+) -> usize {
     let (mut fewest, mut progress_at) = (usize::MAX, Instant::now());
     loop {
         let count = count_outstanding(context, |message| {
             message.sender == sender && message.seq <= seq
         });
-        let count = count + {
-            let events = context.unconfirmed_events.borrow();
-            events.range(..seq).filter(|(_, id)| **id == sender).count()
-        };
+        let count = count + events.remaining();
         if count < fewest {
             (fewest, progress_at) = (count, Instant::now());
         } else if progress_at.elapsed() >= limit {
@@ -340,7 +344,7 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
             sleep(FLUSH_INTERVAL).await;
         }
         flush(context, |router, _| {
-            router.shut_down() && !has_events(context, u64::MAX, |_| true)
+            router.shut_down() && unconfirmed_events(context, |_| true).remaining() == 0
         })
         .await;
     };
@@ -357,7 +361,7 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
     put_back::log_leftovers(context);
     for broker in brokers
         .iter()
-        .filter(|broker| broker.unleased_pops.get() > 0)
+        .filter(|broker| !broker.unleased_pops.is_empty())
     {
         let problem =
             "a pop got no reply before shutdown. If Redis had handed out messages, they are lost";
@@ -368,10 +372,39 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
             problem.to_owned(),
         );
     }
-    if let count @ 1.. = context.unconfirmed_events.borrow().len() as u64 {
+    if let count @ 1.. = unconfirmed_events(context, |_| true).remaining() as u64 {
         let line = format!("{count} events were still unconfirmed at shutdown");
         context
             .log
             .write(Level::Error, LogCode::PublishFailed, line, count);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::mem;
+
+    use super::*;
+    use crate::Publication;
+
+    #[tokio::test(start_paused = true)]
+    async fn event_whose_task_panics_holds_up_nothing() {
+        let context = Context::for_test();
+        context.discovery_finished.cancel();
+        // With no broker, the task waits for one, and then panics on this borrow.
+        mem::forget(context.publishing.closed_senders.borrow_mut());
+        let event = Publication {
+            sender: 1,
+            channel: "imq:Orders".to_owned(),
+            payload: "{}".to_owned(),
+            fans_out: false,
+            settle_time: Duration::ZERO,
+        };
+        let published = serve(&context, 1, Request::Publish(event));
+        assert!(catch_panic(&context, published).await.is_none());
+
+        assert_eq!(context.router.borrow().waiting_bytes.events, 0);
+        let flushed = serve(&context, 2, Request::FinalFlush);
+        assert!(timeout(Duration::from_secs(1), flushed).await.is_ok());
     }
 }

@@ -5,18 +5,17 @@
 //! get from a client making one call at a time, and a script would slow down every call.
 
 use std::io;
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use redis::Cmd;
 use tokio::time::sleep;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Reader;
 use super::pacing::SHORTEST_BLOCK_TIME;
 use super::replies::ReplyKey;
 use super::reservations::Reservations;
-use crate::broker::Broker;
 use crate::client::connection::{command, even_if_full};
 use crate::client::resp::Reply;
 use crate::scripts::LEASE_MORE;
@@ -37,7 +36,7 @@ pub(super) struct Pop {
 
 /// Where a pop's messages go.
 enum Target {
-    Unleased(Rest, PendingPop),
+    Unleased(Rest, Option<TaskTrackerToken>),
     /// One key per message, as stock services expect, and the commands that register those keys.
     Leases(Reservations, Vec<Cmd>),
     Replies(ReplyKey),
@@ -57,24 +56,6 @@ pub(super) struct Popped {
     pub(super) taken: Vec<Taken>,
     /// The queue's length when the pop reached Redis, if it asked.
     pub(super) length: Option<usize>,
-}
-
-/// A guard that holds a pop's place in [`Broker::unleased_pops`], so that shutdown can warn about it.
-struct PendingPop(Rc<Broker>, usize);
-
-impl PendingPop {
-    /// Reply queues don't count, since their clients shut down along with the transport.
-    fn new(Deliverer { link, receiver, .. }: &Deliverer) -> Self {
-        let count = usize::from(!receiver.is_reply_queue);
-        link.broker.unleased_pops.update(|pops| pops + count);
-        Self(Rc::clone(&link.broker), count)
-    }
-}
-
-impl Drop for PendingPop {
-    fn drop(&mut self) {
-        self.0.unleased_pops.update(|pops| pops - self.1);
-    }
 }
 
 impl Reader {
@@ -105,7 +86,9 @@ impl Reader {
             } else {
                 Rest::None
             };
-            Target::Unleased(rest, PendingPop::new(&self.deliverer))
+            let Deliverer { link, receiver, .. } = &self.deliverer;
+            let counted = (!receiver.is_reply_queue).then(|| link.broker.unleased_pops.token());
+            Target::Unleased(rest, counted)
         } else if self.deliverer.receiver.is_reply_queue {
             Target::Replies(self.send_into_reply_key(count, block_time))
         } else {
