@@ -8,6 +8,63 @@ const { readSource } = require('../../support/repository.js');
 
 const RUNBOOK = 'docs/troubleshooting.md';
 
+/** Codes that lose nothing and need no action. */
+const INFORMATIONAL = new Set([
+    'announceResumed',
+    'announceStarted',
+    'circuitClose',
+    'fleetFound',
+    'interfaceFound',
+    'keysLoaded',
+    'listening',
+]);
+/** Every other code or alert must say what it can lose, unless it's listed here. */
+const LOSSLESS = new Set([
+    'ERR_DISABLE_CLUSTER_MANAGER',
+    'ERR_IMQ_AT_LEAST_ONCE',
+    'ERR_IMQ_CONCURRENCY',
+    'ERR_NATIVE_BINDING',
+    'ERR_NO_REDIS_SERVER',
+    'ERR_REDIS_CLUSTER',
+    'ERR_REGISTER',
+    'ERR_UNSUPPORTED_CORE',
+    'ImqueueBrokerUnusable',
+    'ImqueueDeadLetters',
+    'ImqueueMetricsPortShared',
+    'ImqueueMonitoringIncomplete',
+    'ImqueueNoConsumer',
+    'ImqueueOverdueMessages',
+    'ImqueueQueueGrowing',
+    'ImqueueTooFewBrokers',
+    'announceFailed',
+    'announceStopped',
+    'callTimeoutUnknown',
+    'callsResent',
+    'credentialsFailed',
+    'dbIgnored',
+    'deadLetter',
+    'finishedAfterDestroy',
+    'flapping',
+    'fleetEmpty',
+    'keyFileInvalid',
+    'leaseFailed',
+    'leasesRecovered',
+    'leasesStalled',
+    'lengthUnknown',
+    'lookupFailed',
+    'managerUnused',
+    'nameChanged',
+    'pollRejected',
+    'pollingFallback',
+    'queueFailed',
+    'readyBeforeStart',
+    'receiveFailed',
+    'signaturesOff',
+    'slotsBusy',
+    'sweepRejected',
+    'tlsLoadFailed',
+]);
+
 const runbook = readSource(RUNBOOK);
 const { groups } = parse(readSource('deploy/helm/imqueue-fleet/files/alerts.yaml'));
 const alerts = groups.flatMap(group => group.rules);
@@ -24,10 +81,15 @@ describe('the runbook', () => {
         expect(sections.map(({ name }) => name).toSorted()).toEqual(names.toSorted());
     });
 
-    it.each(sections)('has Meaning, Loss and Action paragraphs for $name', ({ text }) => {
-        const labels = text.match(/(?<=^\*\*)\w+(?=:\*\* +\S)/gm);
+    it.each(sections)('explains $name, then any loss, then what to do', ({ name, text }) => {
+        const labels = text.match(/(?<=^\*\*)\w+(?=:\*\* +\S)/gm) ?? [];
+        const expected = [
+            ...(LOSSLESS.has(name) || INFORMATIONAL.has(name) ? [] : ['Loss']),
+            ...(INFORMATIONAL.has(name) ? [] : ['Action']),
+        ];
 
-        expect(labels).toEqual(['Meaning', 'Loss', 'Action']);
+        expect(text).toMatch(/^### \w+\n\n(?!\*\*\w+:)\S/);
+        expect(labels).toEqual(expected);
     });
 
     it('has no broken links or duplicate headings', () => {
