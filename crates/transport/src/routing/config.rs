@@ -24,6 +24,7 @@ pub struct RoutingConfig {
     pub ping_interval: Duration,
 
     /// The lag at which a broker is skipped. Skipping costs nothing, so the default is short.
+    /// Until then, a silent broker still gets its share of messages, up to `window_bytes`.
     pub skip_after: Duration,
     /// The lag at which a circuit opens. The default outlasts one TCP retransmission (200 ms).
     pub slow_after: Duration,
