@@ -3,10 +3,9 @@
 //! Every relayed copy arrives over loopback, so the relay labels it with its original's arrival.
 //! See "The relay" in `docs/protocol.md` for the format.
 
-use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
-use imqueue_membership::{Datagram, Origin, trim_end};
+use imqueue_membership::{Origin, trim_end};
 
 use crate::arrival::Arrival;
 use crate::interfaces::Interfaces;
@@ -33,7 +32,8 @@ pub(super) struct Original<'a> {
 }
 
 impl<'a> Original<'a> {
-    pub(super) fn of(received: &Received<'a>, interfaces: &Interfaces) -> Self {
+    /// Returns `None` for a copy without a valid label, which could have come from anywhere.
+    pub(super) fn of(received: &Received<'a>, interfaces: &Interfaces) -> Option<Self> {
         let Received {
             now,
             arrival,
@@ -45,7 +45,7 @@ impl<'a> Original<'a> {
             && interfaces.is_over_loopback(&arrival);
         let (bytes, arrival) = match is_sent_to_group.then(|| read_label(bytes)) {
             Some(Some(original)) => original,
-            Some(None) if is_relayed(source) => (bytes, from_broker(bytes, source)),
+            Some(None) if is_relayed(source) => return None,
             _ => (bytes, arrival),
         };
         let origin = Origin {
@@ -54,12 +54,12 @@ impl<'a> Original<'a> {
             is_broadcast: interfaces.is_broadcast(&arrival),
             is_this_host: interfaces.is_from_this_host(&arrival),
         };
-        Self {
+        Some(Self {
             now,
             bytes,
             arrival,
             origin,
-        }
+        })
     }
 
     /// Builds the labeled copy of a unicast. Only listeners that read the label can use a masked
@@ -98,19 +98,12 @@ fn read_label(copy: &[u8]) -> Option<(&[u8], Arrival)> {
     Some((copy.get(..length)?, arrival))
 }
 
-/// Stands in for the arrival of a copy with no label: a unicast from the broker that it names.
-fn from_broker(copy: &[u8], relay: SocketAddr) -> Arrival {
-    let broker = Datagram::parse(copy).ok();
-    let address = broker.and_then(|broker| broker.host.parse::<IpAddr>().ok());
-    Arrival {
-        source: address.map_or(relay, |address| (address, 0).into()),
-        destination: None,
-        interface: None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::net::IpAddr;
+
+    use imqueue_membership::Datagram;
+
     use super::*;
     use crate::loopback::RELAY;
 
@@ -133,6 +126,10 @@ mod tests {
     }
 
     fn trace(bytes: &[u8], arrival: Arrival) -> Original<'_> {
+        try_trace(bytes, arrival).unwrap()
+    }
+
+    fn try_trace(bytes: &[u8], arrival: Arrival) -> Option<Original<'_>> {
         let received = Received {
             now: Instant::now(),
             arrival,
@@ -188,10 +185,8 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_without_a_label_is_not_a_local_broadcast() {
-        let traced = trace(UP, relayed());
-        assert!(!traced.origin.is_broadcast && !traced.origin.is_this_host);
-        assert_eq!(traced.origin.sender, IpAddr::from([10, 0, 1, 3]));
+    fn only_a_local_announcer_needs_no_label() {
+        assert!(try_trace(UP, relayed()).is_none());
 
         // NAT can give a local announcer any of this host's addresses.
         for source in ["127.0.0.1:5", "10.0.1.7:5"] {
