@@ -214,6 +214,12 @@ impl Listener {
         Some(source.to_string())
     }
 
+    /// Returns the most likely reason why no broker has been found, or null if one ever was.
+    #[napi(catch_unwind)]
+    pub fn why_no_brokers(&self) -> Option<&'static str> {
+        self.native.with(udp::Listener::why_no_brokers).flatten()
+    }
+
     /// Returns the IP address that the socket is bound to, or null if it isn't bound.
     #[napi(catch_unwind)]
     pub fn address(&self) -> Option<String> {

@@ -89,6 +89,10 @@ function createFakeBinding() {
             Object.entries(this.counters).forEach(([name, value]) => each(name, value));
         }
 
+        whyNoBrokers() {
+            return null;
+        }
+
         rejectedFrom() {
             return '10.0.0.9:5000';
         }

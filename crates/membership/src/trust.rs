@@ -160,6 +160,7 @@ mod tests {
                        ::ffff:10.0.0.1 redis 3f2a1b9c0d4e a.local A.LOCAL a.ec2.internal a.b.svc \
                        a.b.svc.cluster.local. é.local";
         let public = "8.8.8.8 172.15.0.1 172.32.0.1 100.63.0.1 100.128.0.1 198.17.0.1 198.20.0.1 \
+                      11.0.0.5 172.168.0.5 redis-0.redis \
                       192.0.2.1 0.0.0.1 2001:db8::1 64:ff9b::a00:1 ::ffff:8.8.8.8 example.com ai. \
                       local.example.com a.svc.example.com a.notlocal localhost.example.com \
                       10.0.0.1.example.com a.local.. 4429711368 0x108080808 １３４７４４０７２";

@@ -91,6 +91,14 @@ impl Listener {
     pub fn stats(&self) -> ListenerStats {
         self.subscriber.status().stats
     }
+
+    /// Returns the most likely reason why no broker has been found, or `None` if one ever was.
+    pub fn why_no_brokers(&self) -> Option<&'static str> {
+        let ListenerStats {
+            datagrams, fleet, ..
+        } = self.stats();
+        (fleet.added == 0).then(|| diagnostics::why_no_brokers(datagrams, &fleet))
+    }
 }
 
 impl Drop for Listener {

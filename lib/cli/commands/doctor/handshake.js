@@ -87,8 +87,8 @@ function singleBroker(/** @type {Server} */ server) {
         isEmpty: false,
         isSettled: false,
         listenerOf: () => undefined,
-        lookupErrors: '',
         async onSettled() {},
+        problems: [],
         settled: () => new Promise(() => {}),
     };
 }
