@@ -18,7 +18,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::{ConnectionAddr, ConnectionInfo, RedisErrorKind, Tls, describe_tls_error};
+use crate::{
+    ConnectionAddr, ConnectionInfo, RedisErrorKind, Tls, describe_auth_error, describe_tls_error,
+};
 
 /// The default reply size limit. Anyone can announce a server that sends an endless reply, and the
 /// `redis` crate would buffer all of it.
@@ -100,22 +102,6 @@ pub async fn secure(
     ))
 }
 
-/// Makes an `AUTH` error safe to log, since some servers echo a command's arguments.
-pub fn without_password(error: &str, password: &str) -> String {
-    const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair";
-    // Only match the start, since the server may truncate the password or escape part of it.
-    let start = String::from_iter(password.chars().take(4));
-    if error.starts_with(WRONG_PASSWORD) {
-        format!("{WRONG_PASSWORD} or user is disabled.")
-    } else if RedisErrorKind::of(error) == RedisErrorKind::UnknownCommand {
-        "ERR unknown command 'AUTH'".into()
-    } else if !start.is_empty() && error.contains(&start) {
-        "ERR authentication failed. The reply is hidden because it may contain the password".into()
-    } else {
-        error.into()
-    }
-}
-
 /// A connection that handles one request at a time and never reconnects.
 #[derive(Debug)]
 pub struct Connection {
@@ -154,7 +140,8 @@ impl Connection {
                 .await;
             () = auth_result.map_err(|error| match error {
                 ClientError::Reply { .. } => {
-                    let text = without_password(&error.to_string(), &password);
+                    let text =
+                        describe_auth_error(&error.to_string(), info.user.as_deref(), &password);
                     let (code, detail) = text.split_once(' ').unwrap_or((&text, ""));
                     ClientError::Reply {
                         code: code.into(),

@@ -42,7 +42,7 @@
 //!
 //! | What's retried | Where the delay is set |
 //! | --- | --- |
-//! | A message whose handler failed or whose consumer crashed | `MAX_BACKOFF` in `leases/retry.lua` |
+//! | A message whose handler failed or whose consumer crashed | `leases/backoff.rs` |
 //! | A connection, or a round of lease commands | `Backoff` in `tasks/broker_io.rs` |
 //! | A lost broker | `worker/sources.rs`: its next heartbeat, or `LISTED_RETRY_DELAY` |
 //! | A broker with an open circuit | `open_for` in `routing/config.rs` |

@@ -29,6 +29,9 @@ const NEEDS_HASH_TAG = 'is in cluster mode, so the prefix must be a hash tag, su
 
 const UNKNOWN_COMMAND = /(unknown|unsupported) (sub|Redis )?command/i;
 
+/** __test__/support/fixtures/hidden-characters.json keeps this in sync with the Rust code. */
+const HIDDEN_CHARACTER = /[\p{Cc}\u200b-\u200f\ufffd]|[^\S ]|^ | $/u;
+
 /** Before Redis 7, errors from commands inside a script have this prefix. */
 const SCRIPT_ERROR_PREFIX = /^ERR Error running script \(.*?\): (@user_script: ?\d+: )+-?/;
 
@@ -204,7 +207,17 @@ class Connection {
                     throw error;
                 }
             });
-            await this.#settle(reply, 'AUTH');
+            await this.#settle(reply, 'AUTH').catch(error => {
+                const [name] =
+                    Object.entries({ password, username }).find(([, value]) =>
+                        HIDDEN_CHARACTER.test(value ?? ''),
+                    ) ?? [];
+
+                if (name && error.code === 'passwordWrong') {
+                    error.message += `. The ${name} has a hidden character, such as a line ending or a byte order mark`;
+                }
+                throw error;
+            });
         }
     }
 

@@ -7,7 +7,8 @@ jest.mock('node:timers', () => ({
 }));
 
 const { BrokerError, Connection } = require('../../../../lib/cli/fleet/connection.js');
-// crates/redis/src/error_kind.rs is tested against the same examples.
+// crates/redis is tested against the same examples.
+const HIDDEN = require('../../../support/fixtures/hidden-characters.json');
 const EXAMPLES = require('../../../support/fixtures/redis-errors.json');
 const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 
@@ -57,6 +58,18 @@ it.each([
     ['an error reply', ['-ERR use TLS to send secret']],
 ])('fails with "%s" after the replies %j', async (message, replies) => {
     await expect(open(replies, ACCESS)).rejects.toThrow(message);
+});
+
+describe.each(['password', 'username'])('a rejected %s', name => {
+    const reject = value => open(['-WRONGPASS'], { ...ACCESS, [name]: value });
+
+    it.each(HIDDEN.hidden)('has a hidden character if it is %j', async value => {
+        await expect(reject(value)).rejects.toThrow(`The ${name} has a hidden character`);
+    });
+
+    it.each(HIDDEN.visible)('has none if it is %j', async value => {
+        await expect(reject(value)).rejects.toThrow(/^rejected the username or password$/);
+    });
 });
 
 it.each([

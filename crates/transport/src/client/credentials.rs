@@ -20,7 +20,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use imqueue_common::Level;
-use imqueue_redis::{RedisErrorKind, without_password};
+use imqueue_redis::{RedisErrorKind, describe_auth_error};
 use redis::{Cmd, cmd};
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;
@@ -72,8 +72,9 @@ impl Token {
     /// password that Redis doesn't need isn't an error.
     pub(crate) fn rejection_in(&self, reply: &Reply) -> Option<String> {
         let error = reply.error()?;
+        let Credentials { user, password, .. } = &self.credentials;
         (!reply.is_error(RedisErrorKind::PasswordNotNeeded))
-            .then(|| without_password(error, &self.credentials.password))
+            .then(|| describe_auth_error(error, user.as_deref(), password))
     }
 
     pub(crate) fn expires(&self) -> bool {
