@@ -178,7 +178,7 @@ pub(crate) struct RedisArgs {
     )]
     pub(crate) password: Option<String>,
 
-    /// File containing the password, reread for each connection
+    /// File containing the password, reread for each connection unless it's a pipe
     #[arg(long, env = "IMQ_ANNOUNCER_PASSWORD_FILE", value_name = "PATH")]
     pub(crate) password_file: Option<PathBuf>,
 

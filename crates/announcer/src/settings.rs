@@ -165,17 +165,14 @@ fn connection_info(
                 "a password is already set in --password or --redis",
             ));
         }
-        (text, file) => text.map(Password::Text).or(file.map(Password::File)),
+        (None, Some(path)) => {
+            Some(Password::from_file(path).map_err(|error| invalid("--password-file", error))?)
+        }
+        (text, None) => text.map(Password::Text),
     };
     let user = args.user.or(url.user);
-    match &password {
-        Some(password) => drop(
-            password
-                .read()
-                .map_err(|error| invalid("--password-file", error))?,
-        ),
-        None if user.is_some() => return Err(invalid("--user", "a user needs a password")),
-        None => {}
+    if user.is_some() && password.is_none() {
+        return Err(invalid("--user", "a user needs a password"));
     }
     let tls = TlsOptions {
         ca: args.tls_ca,

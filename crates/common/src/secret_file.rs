@@ -1,6 +1,22 @@
-//! Reads the lines of a key or password file, however an editor or a shell saved it.
+//! Reads a key or password file, however an editor or a shell saved it.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
 
 const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
+
+/// Opens a file that will be read again later, to pick up changes.
+///
+/// # Errors
+///
+/// Fails if it isn't a regular file. A pipe would be empty the next time, or block forever.
+pub fn open_regular_file(path: &Path) -> io::Result<File> {
+    match fs::metadata(path)?.is_file() {
+        true => File::open(path),
+        false => Err(io::Error::other("it is not a regular file")),
+    }
+}
 
 /// Decodes a file as UTF-8, or as its byte order mark says, and returns its trimmed lines.
 pub fn secret_lines(bytes: &[u8]) -> Vec<String> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::{Stream, TryStreamExt};
 use http::Response;
 use http::header::RETRY_AFTER;
+use imqueue_common::open_regular_file;
 use kube::api::{ListParams, WatchParams};
 use kube::client::ClientBuilder;
 use kube::core::{self, WatchEvent};
@@ -169,7 +170,7 @@ fn config_for(server: &ApiServer) -> Result<Config, Failure> {
     // Check the files first, because kube's errors include the path, which could be a misplaced
     // token.
     for (name, path) in [("CA", &server.ca_file), ("token", &server.token_file)] {
-        if let Some(Err(error)) = path.as_ref().map(std::fs::File::open) {
+        if let Some(Err(error)) = path.as_deref().map(open_regular_file) {
             return Err(Failure::Account(format!("the {name} file: {error}")));
         }
     }

@@ -88,6 +88,14 @@ impl fmt::Debug for Password {
 }
 
 impl Password {
+    /// Checks a password file. One that can only be read once, such as a pipe, becomes its text.
+    pub fn from_file(path: PathBuf) -> io::Result<Self> {
+        let is_regular = path.is_file();
+        let file = Self::File(path);
+        let text = file.read()?;
+        Ok(if is_regular { file } else { Self::Text(text) })
+    }
+
     /// Returns the password. Errors leave out a file's path, which could be a misplaced password.
     pub fn read(&self) -> io::Result<String> {
         match self {

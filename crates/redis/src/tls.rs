@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use imqueue_common::open_regular_file;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
@@ -97,9 +98,14 @@ pub struct Tls {
 impl TlsOptions {
     /// Reads and parses the files. Errors name the offending flag.
     pub fn load(&self) -> Result<Tls, TlsError> {
+        let open = |label, path: &Path| {
+            open_regular_file(path).map_err(|error| TlsError::Unreadable(label, error))
+        };
         let read = |label, path: &Path| {
-            let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-            certificates(label, read)
+            certificates(
+                label,
+                CertificateDer::pem_reader_iter(open(label, path)?).collect(),
+            )
         };
         let verifier = match &self.ca {
             Some(path) => {
@@ -110,7 +116,7 @@ impl TlsOptions {
         };
         let client = self.client.as_ref().map(|(certificate, key)| {
             let chain = read("--tls-cert", certificate)?;
-            let key = PrivateKeyDer::from_pem_file(key)
+            let key = PrivateKeyDer::from_pem_reader(open("--tls-key", key)?)
                 .map_err(|error| TlsError::from_pem("--tls-key", error));
             identity("--tls-cert", chain, key?)
         });

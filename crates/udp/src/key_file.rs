@@ -1,11 +1,11 @@
 //! The fleet's key file.
 
 use std::fmt;
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::Read;
 use std::mem;
 use std::path::{Path, PathBuf};
 
+use imqueue_common::open_regular_file;
 use imqueue_membership::Keys;
 use thiserror::Error;
 
@@ -65,7 +65,8 @@ impl KeyFile {
     pub fn refresh(&mut self, report: impl FnOnce(KeyFileError)) -> bool {
         let problem = |problem: &dyn fmt::Display| KeyFileError(problem.to_string());
         let mut bytes = Vec::new();
-        let size = open(&self.path).and_then(|file| file.take(MAX_SIZE).read_to_end(&mut bytes));
+        let file = open_regular_file(&self.path);
+        let size = file.and_then(|file| file.take(MAX_SIZE).read_to_end(&mut bytes));
         match size {
             Err(error) => report(problem(&error)),
             Ok(size) if size as u64 == MAX_SIZE => report(problem(&"it is too large")),
@@ -103,14 +104,6 @@ impl KeyFile {
     }
 }
 
-/// Opens `path` if it's a regular file. A pipe could block the thread forever.
-fn open(path: &Path) -> io::Result<File> {
-    match fs::metadata(path)?.is_file() {
-        true => File::open(path),
-        false => Err(io::Error::other("it is not a regular file")),
-    }
-}
-
 /// Prints only the path, to keep secrets out of logs.
 impl fmt::Debug for KeyFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -120,6 +113,8 @@ impl fmt::Debug for KeyFile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -1,12 +1,13 @@
 'use strict';
 
+const { execFileSync } = require('node:child_process');
 const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { freePort } = require('../../../support/ports.js');
 const { makeCertificates } = require('../../../support/kubernetes/certificates.js');
-const { sleep } = require('../../../../harness/wait.js');
+const { sleep, waitFor } = require('../../../../harness/wait.js');
 const { createFixture } = require('./fixture.js');
 
 describe("a sidecar's connection to Redis", () => {
@@ -56,6 +57,35 @@ describe("a sidecar's connection to Redis", () => {
         file('password', '\ufeffsecret word \r\n');
         await waitForUp(redis);
         expect(sidecar.lines.join('\n')).not.toMatch(/(secret|old) word/);
+    });
+
+    it.each([
+        ['process substitution', `exec "$@" --password-file <(echo 'secret word')`],
+        ['a FIFO', `echo 'secret word' >"$FIFO" & exec "$@" --password-file "$FIFO"`],
+    ])('keeps the password from %s for later connections', async (name, script) => {
+        const redis = await protectedRedis();
+        const FIFO = join(directory, name);
+
+        execFileSync('mkfifo', [FIFO]);
+        const within = ['bash', '-c', script, 'bash'];
+        const sidecar = await fixture.sidecar(redis, [], { env: { FIFO }, within });
+        const clients = async () => (await redis.call('CLIENT', 'LIST')).match(/cmd=\w+/g);
+
+        await waitForUp(redis);
+        expect(await redis.call('CLIENT', 'KILL', 'TYPE', 'normal')).toBeGreaterThan(0);
+        await waitFor(async () => (await clients()).some(last => !/client|auth|NULL/.test(last)));
+        expect(sidecar.lines.join('\n')).not.toContain('WRONGPASS');
+        sidecar.signal('SIGTERM');
+        expect(await sidecar.exited).toMatchObject({ code: 0 });
+    });
+
+    it('points out a hidden character in a rejected password', async () => {
+        const env = { IMQ_ANNOUNCER_PASSWORD: 'secret word\r' };
+        const sidecar = await fixture.sidecar(await protectedRedis(), [], { env });
+
+        expect((await sidecar.logged(/not announced/)).text).toMatch(
+            /WRONGPASS.*The password has a hidden character/,
+        );
     });
 
     it("logs Redis's error if the password is missing", async () => {

@@ -53,7 +53,7 @@ describe("imq-announcer's help", () => {
         const directory = mkdtempSync(join(tmpdir(), 'imqueue-keys-'));
         const keyFile = join(directory, 'keys');
         const print = () => run(['broadcast', '--print-config', '--key-file', keyFile]);
-        writeFileSync(keyFile, 'hunter2 and the others');
+        writeFileSync(keyFile, 'hunter2-and-the-others');
         expect(print().stdout).toMatch(`key-file        ${keyFile}\n`);
         expect(print().stdout).not.toContain('hunter2');
         writeFileSync(keyFile, 'hunter2');
@@ -131,6 +131,13 @@ describe("imq-announcer's settings", () => {
         [['broadcast', '--tls', '--tls-ca', '/nowhere'], {}, /TLS: --tls-ca: No such/],
         [['broadcast', '--user', 'x'], {}, /--user: a user needs a password/],
         [['broadcast', '--password-file', '/nowhere'], {}, /--password-file: .*No such/],
+        // These are reread, so a pipe would come up empty or block. Standard input is one here.
+        [['broadcast', '--key-file', '/dev/stdin'], {}, /--key-file.*not a regular file/],
+        [
+            ['broadcast', '--tls', '--tls-ca', '/dev/stdin'],
+            {},
+            /--tls-ca: it is not a regular file/,
+        ],
         [['drain', '--prefix', 'imq,'], {}, /--prefix.*non-empty/],
         [['drain', '--timeout', '1e99'], {}, /--timeout.*expected seconds/],
         [['drain', '--signatures', 'require'], {}, /requires --key-file/],
