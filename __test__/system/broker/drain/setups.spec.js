@@ -2,12 +2,13 @@
 
 const { existsSync, mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
-const { join } = require('node:path');
+const { dirname, join } = require('node:path');
 
 const { SERVERS } = require('../../../../scripts/other-servers.js');
 const { makeCertificates } = require('../../../support/kubernetes/certificates.js');
 const { waitFor } = require('../../../../harness/wait.js');
-const { replicaOf } = require('../../../support/broker.js');
+const { modulePath, replicaOf } = require('../../../support/broker.js');
+const { LoggedProcess } = require('../../../support/logged-process.js');
 const { readSource } = require('../../../support/repository.js');
 const { skipIf } = require('../../../support/skip-if.js');
 const { exit, fill, ids, message, numbers, testFleet } = require('./fleet.js');
@@ -50,7 +51,7 @@ const SETUPS = {
             IMQ_ANNOUNCER_TLS_NAME: 'localhost',
         },
     },
-    signatures: { env: { IMQ_FLEET_KEY_FILE: file('keys', 'the key of this test fleet') } },
+    signatures: { env: { IMQ_FLEET_KEY_FILE: file('keys', 'the-key-of-this-test-fleet') } },
 };
 
 async function expectDrained(fleet, options) {
@@ -189,4 +190,32 @@ skipIf(
             );
         }
     }
+});
+
+describe.each(['brokers.md', 'drain.md'])('the drain command in %s', page => {
+    testFleet('runs as printed, next to the documented sidecar', async fleet => {
+        const [sidecar] = /^imq-announcer broadcast .*/m.exec(readSource('docs/brokers.md'));
+        const [drain] = /imq-announcer drain (?!.*--dry-run)[^`\n]*/.exec(
+            readSource(`docs/${page}`),
+        );
+        const setup = ['CONFIG', 'SET', 'requirepass', 'secret'];
+        const [from, to] = await fleet.brokers(2, { announcer: null, setup });
+        const env = {
+            ...fleet.env,
+            PATH: `${dirname(modulePath('imq-announcer'))}:${process.env.PATH}`,
+        };
+        const run = (command, { address }) => {
+            const line = `cd "$0" && exec ${command.replace('127.0.0.1:6379', address)}`;
+
+            return fleet.keep(new LoggedProcess(['sh', '-c', line, directory], { env }));
+        };
+
+        file('password', 'secret\n');
+        await Promise.all([from, to].map(broker => run(sidecar, broker).logged('announced at')));
+        await fill(from, 10);
+        const running = run(drain, from);
+
+        expect({ ...(await running.exited), log: running.log }).toMatchObject(exit(0));
+        expect(await ids(to)).toEqual(numbers(10));
+    });
 });
