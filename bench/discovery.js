@@ -62,7 +62,7 @@ const SCENARIOS = {
     },
 
     async forged(trial) {
-        const key = 'the key of this benchmark';
+        const key = 'the-key-of-this-benchmark';
         const directory = mkdtempSync(join(tmpdir(), 'imqueue-bench-'));
         const keyFile = join(directory, 'keys');
         process.once('exit', () => rmSync(directory, { recursive: true }));

@@ -371,7 +371,7 @@ it('supports TLS, passwords and signing keys, and reports which one is wrong', a
         file('key', key),
     ];
     const env = {
-        IMQ_FLEET_KEY_FILE: file('keys', 'a key that nobody else has'),
+        IMQ_FLEET_KEY_FILE: file('keys', 'a-key-that-nobody-else-has'),
         IMQ_REDIS_TLS_CA_FILE: file('ca', authority),
         IMQ_REDIS_TLS_SERVERNAME: 'localhost',
         REDIS_PASSWORD: 'secret',
@@ -390,7 +390,7 @@ it('supports TLS, passwords and signing keys, and reports which one is wrong', a
             ['tls', [], { IMQ_REDIS_TLS_SERVERNAME: 'other' }],
             ['tlsMissing', [], { IMQ_REDIS_TLS: '0' }],
             ['tlsNeedless', [address]],
-            ['unknownKey', ['--key-file', file('others', 'the key of another fleet')]],
+            ['unknownKey', ['--key-file', file('others', 'the-key-of-another-fleet')]],
         ];
         const reports = cases.map(([, line, more, cwd]) =>
             doctor(world, ['--wait', 4, ...line], { cwd, env: { ...env, ...more } }),

@@ -21,7 +21,7 @@ describeHosts("doctor's security check", () => {
         writeFileSync(join(directory, name), text),
         join(directory, name)
     );
-    const keyFile = file('keys', 'a key that nobody else has');
+    const keyFile = file('keys', 'a-key-that-nobody-else-has');
     const certificates = makeCertificates([]);
     const [ca, cert, key] = ['authority', 'cert', 'key'].map(name =>
         file(name, certificates[name]),

@@ -43,7 +43,7 @@ describeHosts('unsigned heartbeats', () => {
     const directory = mkdtempSync(join(tmpdir(), 'imqueue-trust-'));
     const keyFile = join(directory, 'keys');
 
-    writeFileSync(keyFile, 'the key of this fleet');
+    writeFileSync(keyFile, 'the-key-of-this-fleet');
     afterAll(() => rmSync(directory, { recursive: true }));
 
     function configure(host, ...lines) {

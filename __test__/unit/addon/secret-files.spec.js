@@ -55,8 +55,8 @@ describe('a key file', () => {
     });
 
     it.each([
-        ['a byte order mark', `\ufeff${KEY}\nthe second key of our fleet\n`],
-        ['a comment after it', `${KEY} # old\nthe second key of our fleet\n`],
+        ['a byte order mark', `\ufeff${KEY}\nthe-second-key-of-our-fleet\n`],
+        ['a comment after it', `${KEY} # old\nthe-second-key-of-our-fleet\n`],
     ])('keeps a key that is in use when an edit adds %s', async (_, contents) => {
         const logger = createLogger();
 
@@ -66,6 +66,14 @@ describe('a key file', () => {
         writeFileSync(path, contents);
         await waitFor(() => /fleet keys: \w+, /.test(logger.info.mock.calls.join()), 10_000);
         await expectOnlyKey(2);
+    });
+
+    it("can't start with a title, which would be a key that anyone can guess", () => {
+        writeFileSync(path, `\nProduction fleet keys\n${KEY}\n`);
+
+        expect(() => new RustUDPClusterManager({ keyFile: path })).toThrow(
+            /the key file: line 2 has a space, which a key can't contain/,
+        );
     });
 
     it("names an ambiguous line at startup, but doesn't show it", () => {

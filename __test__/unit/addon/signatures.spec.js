@@ -12,8 +12,8 @@ const { sign } = require('../../support/signature.js');
 const { Receiver, datagram } = require('../../support/udp.js');
 const { startListener } = require('./fixture.js');
 
-const KEY = 'the key of these tests';
-const OTHER = 'a key that nobody knows';
+const KEY = 'the-key-of-these-tests';
+const OTHER = 'a-key-that-nobody-knows';
 const HOUR = 3_600_000;
 
 /** An attribute that a future version might send. See "Future attributes" in docs/protocol.md. */
@@ -165,7 +165,7 @@ describe('with signatures', () => {
         expect(create({ signatures: 'require' })).toThrow(/no keys: set the "keyFile" option/);
         expect(create({ keyFile, signatures: 'maybe' })).toThrow(/'off', 'warn' or 'require'/);
 
-        writeFileSync(keyFile, 'my secret');
+        writeFileSync(keyFile, 'my-secret');
         expect(create({ keyFile })).toThrow(/the key on line 1 must be 16 to 256 characters long$/);
     });
 });

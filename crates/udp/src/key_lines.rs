@@ -56,18 +56,23 @@ fn ambiguity(line: &str) -> Option<&'static str> {
             && (name.contains("key") || name.contains("secret"))
             && is_generated(value.trim_matches([' ', '"', '\'']), 16)
     });
-    let is_separator = |char: char| char.is_whitespace() || matches!(char, ',' | ';');
-    let words = || line.split(is_separator).filter(|word| !word.is_empty());
-    let is_list = line.contains(is_separator)
+    let words = || line.split([',', ';']).filter(|word| !word.is_empty());
+    let is_list = line.contains([',', ';'])
         && (words().all(|word| is_generated(word, 16))
             || words().any(|word| is_generated(word, 32)));
+    // Otherwise, a title would be a trusted key that anyone can guess.
+    let has_space = line.contains(char::is_whitespace);
     secret_ambiguity(line)
         .or(is_assignment.then_some("has a name before its key. Remove the name"))
+        .or(has_space.then_some(
+            "has a space, which a key can't contain. Put each key on its own line, and start any \
+             other line with #",
+        ))
         .or(is_list
             .then_some("has more than a key. Put each key on its own line, with nothing else"))
 }
 
-/// Whether `word` could be a whole key in hex or base64, as opposed to part of a passphrase.
+/// Whether `word` could be a whole key in hex or base64, as opposed to part of one with punctuation.
 fn is_generated(word: &str, min_len: usize) -> bool {
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=_-".contains(&byte);
     word.len() >= min_len && word.bytes().all(is_digit)
@@ -103,16 +108,14 @@ mod tests {
     }
 
     #[test]
-    fn accepts_passphrases_and_punctuation() {
+    fn accepts_punctuation() {
         for key in [
-            "a key with spaces in it",
-            "Correct-Horse-Battery, of course",
-            "my fleet passphrase 2027-01-05-production",
+            "Correct-Horse-Battery,of-course",
             "Xk3pQ9vLm2Zr8TbW4n,Yc7!hD5@sF1",
             "//3456789abcdef+123==",
             "it's#a\"key;with,punctuation'",
             "keyabcdefghijklmnopqrstuvwxyz=",
-            "clé de la flotte d’été",
+            "clé-de-la-flotte-d’été",
         ] {
             assert_eq!(find_keys(key.as_bytes(), &[]), (vec![key.to_owned()], None));
         }
@@ -146,8 +149,9 @@ mod tests {
             ("secret: $", "name before"),
             ("$,fedcba9876543210", "more than a key"),
             ("$;", "more than a key"),
-            ("$ // old", "more than a key"),
-            ("- $", "more than a key"),
+            ("$ // old", "a space"),
+            ("- $", "a space"),
+            ("$\tproduction", "a space"),
             ("\0$", "not text"),
             ("ï»¿$", "not text"),
         ] {
@@ -157,6 +161,23 @@ mod tests {
                 "{line}: {problem}"
             );
             assert_eq!(read(line, &[KEY]).0, [KEY], "{line}");
+        }
+    }
+
+    #[test]
+    fn a_title_is_never_a_key() {
+        for title in [
+            "Production fleet keys",
+            "Fleet keys",
+            "Production\tfleet\tkeys",
+            "Production\u{a0}fleet\u{a0}keys",
+            "Keys (rotated 2027-01-05):",
+            "本番フリートの鍵\u{3000}二〇二七年一月五日",
+        ] {
+            for in_use in [&[][..], &[KEY]] {
+                let (keys, problem) = read(&format!("{title}\n$"), in_use);
+                assert!(keys == [KEY] && problem.contains("a space"), "{title}");
+            }
         }
     }
 

@@ -16,7 +16,7 @@ const { sign } = require('../../../support/signature.js');
 const { Sender, datagram, freePort } = require('../../../support/udp.js');
 const { scenario } = require('./helpers.js');
 
-const KEY = 'the key of this fleet';
+const KEY = 'the-key-of-this-fleet';
 const PASSWORD = 'hunter2';
 
 /** Writes each value to a file named after its key, and returns the paths under the same keys. */

@@ -59,10 +59,10 @@ describeServers('the promoter module', server => {
         await broker.logged('not announced: the key file: No such file');
         expect(fixture.recorder.datagrams).toEqual([]);
 
-        writeFileSync(keyFile, 'the key of this fleet');
+        writeFileSync(keyFile, 'the-key-of-this-fleet');
         const { text } = await fixture.recorder.up();
         const [, unsigned, time] = /^(.*\tplain)\t[0-9a-f]{4}:(\d+):/.exec(text);
-        expect(text).toBe(sign(unsigned, 'the key of this fleet', time));
+        expect(text).toBe(sign(unsigned, 'the-key-of-this-fleet', time));
     });
 
     it("doesn't announce Redis until its data has loaded", async () => {

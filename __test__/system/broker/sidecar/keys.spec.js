@@ -10,8 +10,8 @@ const { isAdd, isRemove } = require('../../../support/events.js');
 const { startFixture } = require('../../../support/start-fixture.js');
 const { createFixture } = require('./fixture.js');
 
-const OLD = 'the old key of this fleet';
-const NEW = 'the new key of this fleet';
+const OLD = 'the-old-key-of-this-fleet';
+const NEW = 'the-new-key-of-this-fleet';
 
 /** Key files are reloaded every 2 s, and it takes two reloads to revoke a key. */
 const REFRESH_MS = 4500;
