@@ -28,7 +28,7 @@ with_server() {
 }
 
 install_bun_and_deno() {
-    npm install --no-audit --no-fund --prefix .cache/runtimes @oven/bun-linux-x64@1.5.0 @deno/linux-x64-glibc@2.9.10
+    npm install --no-audit --no-fund --prefix .cache/runtimes @oven/bun-linux-x64@1.5.0 @deno/linux-x64-glibc@2.9.11
 }
 
 # apt_install PACKAGE...: installs these Debian packages, unless they're all installed already.
