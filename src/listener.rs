@@ -214,10 +214,12 @@ impl Listener {
         Some(source.to_string())
     }
 
-    /// Returns the most likely reason why no broker has been found, or null if one ever was.
+    /// Returns the most likely reason why no broker is announced, or null if there's nothing to say.
     #[napi(catch_unwind)]
-    pub fn why_no_brokers(&self) -> Option<&'static str> {
-        self.native.with(udp::Listener::why_no_brokers).flatten()
+    pub fn why_no_brokers(&self, has_list: bool) -> Option<&'static str> {
+        self.native
+            .with(|listener| listener.why_no_brokers(has_list))
+            .flatten()
     }
 
     /// Returns the IP address that the socket is bound to, or null if it isn't bound.

@@ -2,6 +2,7 @@
 
 // The causes that ready() gives for mistakes in a setup.
 
+const { createSocket } = require('node:dgram');
 const { once } = require('node:events');
 
 const { Calculator } = require('../../examples/calculator.js');
@@ -9,7 +10,9 @@ const { silentLogger: logger } = require('../../harness/helpers.js');
 const { waitFor } = require('../../harness/wait.js');
 const { RustUDPClusterManager } = require('../../index.js');
 const { startFleet } = require('../../lib/testing/index.js');
-const { Sender, freePort } = require('../support/udp.js');
+const { Sender, datagram, freePort } = require('../support/udp.js');
+
+const UNTRUSTED = /public address or name, and they are unsigned/;
 
 let resources;
 
@@ -23,26 +26,67 @@ async function startService(manager, options) {
     await service.start();
 }
 
+async function listen(options) {
+    const port = await freePort();
+    const manager = new RustUDPClusterManager({ logger, port, relay: false, ...options });
+
+    await once(manager, 'listening');
+    return { manager, sender: resources.adopt(new Sender(port), own => own.close()) };
+}
+
 const reasonOf = manager =>
     manager.ready({ signal: AbortSignal.abort() }).catch(error => error.message);
 
 it.each([
-    ['a public IPv4 address', { host: '203.0.113.5' }, {}, /unsigned.*public address or name/],
-    ['a global IPv6 address', { host: '[2001:db8::5]' }, {}, /unsigned.*public address or name/],
-    ["a pod's short name", { host: 'redis-0.redis' }, {}, /unsigned.*public address or name/],
+    ['a public IPv4 address', { host: '203.0.113.5' }, {}, UNTRUSTED],
+    ['a global IPv6 address', { host: '[2001:db8::5]' }, {}, UNTRUSTED],
+    ["a pod's short name", { host: 'redis-0.redis' }, {}, UNTRUSTED],
+    ['only a `down`', { type: 'down' }, {}, /are draining or stopping/],
     ['another name', { name: 'theirs' }, { name: 'ours' }, /The name or maxBrokers option/],
 ])('ready() says why it ignores a broker with %s', async (_, broker, options, cause) => {
-    const port = await freePort();
-    const manager = new RustUDPClusterManager({ logger, port, relay: false, ...options });
-    const sender = resources.adopt(new Sender(port), own => own.close());
+    const { manager, sender } = await listen(options);
 
-    await once(manager, 'listening');
-    await sender.up({ id: 'a', ...broker });
+    await sender.send(datagram({ id: 'a', ...broker }));
     await waitFor(() => manager.stats().discovery.datagrams > 0);
     await startService(manager);
 
     expect(await reasonOf(manager)).toMatch(/^not ready: no brokers found/);
     expect(await reasonOf(manager)).toMatch(cause);
+});
+
+it.each(['listed', 'announced'])(
+    'ready() names ignored heartbeats after a dead %s broker',
+    async source => {
+        const dead = { host: '127.0.0.1', id: 'dead', port: await freePort() };
+        const isListed = source === 'listed';
+        const { manager, sender } = await listen(
+            isListed && { brokers: [`127.0.0.1:${dead.port}`] },
+        );
+
+        await startService(manager);
+        if (!isListed) {
+            await sender.up(dead);
+            await waitFor(() => manager.servers.length === 1);
+            await sender.down(dead);
+            await waitFor(() => manager.servers.length === 0);
+        }
+        expect(await reasonOf(manager)).not.toMatch(/announce|heartbeat/i);
+        await sender.up({ host: 'redis-0.redis', id: 'a' });
+        await waitFor(() => manager.stats().discovery.ignored.untrusted > 0);
+
+        expect(await reasonOf(manager)).toMatch(UNTRUSTED);
+    },
+);
+
+it('ready() says that another program holds the UDP port', async () => {
+    const holder = resources.use(createSocket('udp4').bind(0));
+
+    await once(holder, 'listening');
+    const manager = new RustUDPClusterManager({ logger, port: holder.address().port });
+
+    await startService(manager);
+
+    expect(await reasonOf(manager)).toMatch(/port is not open. See the bindFailed/);
 });
 
 it.each([

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use imqueue_common::Level;
-use imqueue_membership::{
-    Event, Fleet, FleetCounters, IgnoreReason, RemovalReason, Server, join_host_port,
-};
+use imqueue_membership::{Event, Fleet, FleetCounters, RemovalReason, Server, join_host_port};
 
 use crate::log::sender;
 use crate::{LogCode, LogRecord};
 
+use super::causes;
 use super::subscriber::ListenerStats;
 
 /// Decides when to log about the fleet: the first broker joining, the last one leaving, none being
@@ -202,37 +201,12 @@ fn describe(server: &Server) -> String {
 
 /// Builds the `noBrokersFound` warning, including the most likely cause.
 fn no_brokers_found(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> LogRecord {
-    let cause = why_no_brokers(stats.datagrams, fleet);
+    let cause = causes::of_no_brokers(stats.datagrams, fleet);
     let text = format!(
         "no broker found on UDP port {port} within {DISCOVERY_TIMEOUT:?}. {cause} To find out more, run: npx \
          --no imqueue-udp-cluster doctor"
     );
     LogRecord::new(Level::Warn, LogCode::NoBrokersFound, text)
-}
-
-/// Returns the most likely reason why none of a listener's datagrams has added a broker.
-pub(super) fn why_no_brokers(datagrams: u64, fleet: &FleetCounters) -> &'static str {
-    let rejected: u64 = fleet.rejected.iter().sum();
-    let unauthenticated: u64 = fleet.unauthenticated.iter().sum();
-    let ignored = unauthenticated + fleet.ignored.iter().sum::<u64>();
-    if datagrams == 0 {
-        "Are the brokers announced? A firewall may be blocking UDP, including on the loopback \
-         interface, and most cloud networks block broadcasts."
-    } else if rejected == datagrams {
-        "Some other program is sending to this port. See stats().discovery.rejected."
-    } else if unauthenticated > 0 {
-        "The brokers are not signing with a key from your key file. See \
-         stats().discovery.unauthenticated."
-    } else if fleet.ignored[IgnoreReason::Untrusted as usize] > 0 {
-        "The heartbeats are unsigned, and their sender or broker has a public address or name. \
-         Sign them with IMQ_FLEET_KEY_FILE, and see the untrustedHeartbeat warning."
-    } else if fleet.ignored[IgnoreReason::Loopback as usize] > 0 {
-        "Other hosts are announcing loopback addresses. See the remoteLoopback warning."
-    } else if ignored == 0 {
-        "All announcements came from outside the network set by the address option."
-    } else {
-        "The name or maxBrokers option excludes these brokers. See stats().discovery.ignored."
-    }
 }
 
 #[cfg(test)]

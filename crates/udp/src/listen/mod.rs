@@ -23,6 +23,7 @@ use self::subscriber::Subscriber;
 pub use self::options::ListenerOptions;
 pub use self::subscriber::ListenerStats;
 
+mod causes;
 mod diagnostics;
 mod echoes;
 mod neighbors;
@@ -92,12 +93,21 @@ impl Listener {
         self.subscriber.status().stats
     }
 
-    /// Returns the most likely reason why no broker has been found, or `None` if one ever was.
-    pub fn why_no_brokers(&self) -> Option<&'static str> {
+    /// Returns the most likely reason why no broker is announced, for a caller that has none.
+    ///
+    /// If one ever was, or the caller also `has_list`, silence is no surprise, so this only reports
+    /// heartbeats that weren't trusted.
+    pub fn why_no_brokers(&self, has_list: bool) -> Option<&'static str> {
         let ListenerStats {
             datagrams, fleet, ..
         } = self.stats();
-        (fleet.added == 0).then(|| diagnostics::why_no_brokers(datagrams, &fleet))
+        if has_list || fleet.added > 0 {
+            causes::of_distrust(&fleet)
+        } else if self.local_addr().is_none() {
+            Some(causes::NOT_LISTENING)
+        } else {
+            Some(causes::of_no_brokers(datagrams, &fleet))
+        }
     }
 }
 

@@ -1,0 +1,38 @@
+//! Explains why a listener has no brokers, for the log and for `ready()`.
+
+use imqueue_membership::{FleetCounters, IgnoreReason};
+
+pub(super) const NOT_LISTENING: &str = "The UDP port is not open. See the bindFailed error.";
+
+/// Returns the most likely reason why none of a listener's datagrams has added a broker.
+pub(super) fn of_no_brokers(datagrams: u64, fleet: &FleetCounters) -> &'static str {
+    let has_ignored = |reason: IgnoreReason| fleet.ignored[reason as usize] > 0;
+    if datagrams == 0 {
+        "Are the brokers announced? A firewall may be blocking UDP, including on the loopback \
+         interface, and most cloud networks block broadcasts."
+    } else if fleet.rejected.iter().sum::<u64>() == datagrams {
+        "Some other program is sending to this port. See stats().discovery.rejected."
+    } else if fleet.unauthenticated.iter().any(|count| *count > 0) {
+        "The brokers are not signing with a key from your key file. See \
+         stats().discovery.unauthenticated."
+    } else if let Some(cause) = of_distrust(fleet) {
+        cause
+    } else if has_ignored(IgnoreReason::Loopback) {
+        "Other hosts are announcing loopback addresses. See the remoteLoopback warning."
+    } else if has_ignored(IgnoreReason::Late) {
+        "The only brokers that were heard are draining or stopping."
+    } else if has_ignored(IgnoreReason::Name) || has_ignored(IgnoreReason::FleetFull) {
+        "The name or maxBrokers option excludes these brokers. See stats().discovery.ignored."
+    } else {
+        "All announcements came from outside the network set by the address option."
+    }
+}
+
+/// Explains the heartbeats that were ignored because an outsider could have sent them, if any.
+pub(super) fn of_distrust(fleet: &FleetCounters) -> Option<&'static str> {
+    (fleet.ignored[IgnoreReason::Untrusted as usize] > 0).then_some(
+        "Heartbeats were ignored because their sender or broker has a public address or name, and \
+         they are unsigned or this process has no key. Set IMQ_FLEET_KEY_FILE on both sides, and \
+         see the untrustedHeartbeat warning.",
+    )
+}
