@@ -4,7 +4,7 @@
 // variables, which services and the CLI must interpret the same way.
 
 const { createPrivateKey } = require('node:crypto');
-const { readFileSync } = require('node:fs');
+const { readFileSync, statSync } = require('node:fs');
 // Imported so that fake timers in the user's tests can't replace them.
 const { clearInterval, setInterval } = require('node:timers');
 
@@ -107,11 +107,17 @@ function readFile(variable, path) {
     let text;
 
     try {
-        text = readFileSync(path, 'utf8');
+        // Both core and we read the file repeatedly, so a pipe would block the event loop for good.
+        text = statSync(path).isFile() ? readFileSync(path, 'utf8') : undefined;
     } catch (/** @type {any} */ { code }) {
         // Leave out the path, which could be a private key set by mistake.
         // oxlint-disable-next-line preserve-caught-error -- the original error contains the path
         throw new RangeError(`${variable} must be the path to a readable file (${code})`);
+    }
+    if (text === undefined) {
+        throw new RangeError(
+            `${variable} must be the path to a regular file, not a pipe or a folder`,
+        );
     }
     // PEM parsers would accept what's left of a truncated bundle, and an empty CA file would mean
     // "trust the public CAs".

@@ -2,7 +2,7 @@
 
 const { generateKeyPairSync } = require('node:crypto');
 const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
-const { tmpdir } = require('node:os');
+const { devNull, tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const nodeTls = {};
@@ -42,6 +42,12 @@ describe('a CA bundle', () => {
         ['ends in stray dashes', `${block}---`],
         ['has a truncated second certificate', block + block.slice(0, 32)],
     ])('is rejected if it %s', (_, text) => expect(read(text)).toThrow('empty or incomplete'));
+
+    it("is rejected if it isn't a regular file, since rereading a pipe would block", () => {
+        expect(() => readVariables({ IMQ_REDIS_TLS_CA_FILE: devNull })).toThrow(
+            'IMQ_REDIS_TLS_CA_FILE must be the path to a regular file',
+        );
+    });
 
     it.each(['', '\n'])('may be the output of `openssl s_client`, ending in %j', end => {
         expect(
