@@ -6,6 +6,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use imqueue_heartbeat::Selection;
@@ -174,6 +175,8 @@ pub(crate) struct RedisArgs {
         long,
         env = "IMQ_ANNOUNCER_PASSWORD",
         allow_hyphen_values = true,
+        // Otherwise, a UTF-16 file's byte order mark gets an error that doesn't name the password.
+        value_parser = OsStringValueParser::new().map(|text| text.to_string_lossy().into_owned()),
         value_name = "TEXT"
     )]
     pub(crate) password: Option<String>,

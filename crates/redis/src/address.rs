@@ -92,8 +92,11 @@ impl Password {
     pub fn from_file(path: PathBuf) -> io::Result<Self> {
         let is_regular = path.is_file();
         let file = Self::File(path);
-        let text = file.read()?;
-        Ok(if is_regular { file } else { Self::Text(text) })
+        match file.read()? {
+            _ if is_regular => Ok(file),
+            text if text.is_empty() => Err(io::Error::other("the password file: it is empty")),
+            text => Ok(Self::Text(text)),
+        }
     }
 
     /// Returns the password. Errors leave out a file's path, which could be a misplaced password.

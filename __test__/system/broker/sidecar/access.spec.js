@@ -79,9 +79,13 @@ describe("a sidecar's connection to Redis", () => {
         expect(await sidecar.exited).toMatchObject({ code: 0 });
     });
 
-    it('points out a hidden character in a rejected password', async () => {
-        const env = { IMQ_ANNOUNCER_PASSWORD: 'secret word\r' };
-        const sidecar = await fixture.sidecar(await protectedRedis(), [], { env });
+    it.each([
+        ['CRLF', 'secret word\r\n'],
+        ['UTF-16', Buffer.from('\ufeffsecret word', 'utf16le')],
+    ])('points out a hidden character in a password from a file with %s', async (_, contents) => {
+        const script = 'IMQ_ANNOUNCER_PASSWORD=$(cat "$0") exec "$@"';
+        const within = ['bash', '-c', script, file('password', contents)];
+        const sidecar = await fixture.sidecar(await protectedRedis(), [], { within });
 
         expect((await sidecar.logged(/not announced/)).text).toMatch(
             /WRONGPASS.*The password has a hidden character/,

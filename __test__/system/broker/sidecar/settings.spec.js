@@ -131,6 +131,7 @@ describe("imq-announcer's settings", () => {
         [['broadcast', '--tls', '--tls-ca', '/nowhere'], {}, /TLS: --tls-ca: No such/],
         [['broadcast', '--user', 'x'], {}, /--user: a user needs a password/],
         [['broadcast', '--password-file', '/nowhere'], {}, /--password-file: .*No such/],
+        [['broadcast', '--password-file', '/dev/null'], {}, /--password-file: .*it is empty/],
         // These are reread, so a pipe would come up empty or block. Standard input is one here.
         [['broadcast', '--key-file', '/dev/stdin'], {}, /--key-file.*not a regular file/],
         [
