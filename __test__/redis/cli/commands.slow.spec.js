@@ -114,7 +114,7 @@ scenario(
     'doctor prints a docs path that works from any directory',
     async ({ run }) => {
         const { stdout } = await run(['doctor'], { cwd: tmpdir() });
-        const [page] = stdout.match(/(?<=: )[^:]*troubleshooting\.md/);
+        const [page] = stdout.match(/(?<=: )[^:]*diagnosing\.md/);
 
         expect(existsSync(resolve(tmpdir(), page))).toBe(true);
     },

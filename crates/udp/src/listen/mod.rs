@@ -95,8 +95,8 @@ impl Listener {
 
     /// Returns the most likely reason why no broker is announced, for a caller that has none.
     ///
-    /// If one ever was, or the caller also `has_list`, silence is no surprise, so this only reports
-    /// heartbeats that weren't trusted.
+    /// If one ever was, or the caller also `has_list`, heartbeats may not be the problem, so this
+    /// only reports those that weren't trusted.
     pub fn why_no_brokers(&self, has_list: bool) -> Option<&'static str> {
         let ListenerStats {
             datagrams, fleet, ..
