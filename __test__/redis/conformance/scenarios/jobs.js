@@ -143,15 +143,16 @@ exports['jobs: a producer that floods full brokers gets an error, but loses no a
     scenario(async world => {
         const queue = await world.queue();
         let error;
+        const send = job =>
+            queue.send('Work', job).catch(reason => {
+                error = reason;
+                world.receive(job);
+            });
 
         await setMaxMemory(world, 1);
+        // One send at a time takes so many round trips that a busy machine runs out of time.
         while (!error && world.sent < 500_000) {
-            const job = world.message();
-
-            error = await queue.send('Work', job).then(
-                () => undefined,
-                reason => (world.receive(job), reason),
-            );
+            await Promise.all(times(100, () => send(world.message())));
         }
         world.checkEqual('send() eventually rejects', error?.code, 'ERR_NO_BROKER');
         world.checkAbove('many jobs are accepted first', world.sent, 30_000);
