@@ -120,6 +120,12 @@ exports['outages: 24 MB of events outlast a pause of every broker'] = {
 };
 
 /**
+ * Keeps a sender from avoiding the faulty broker before it has written to it. On a busy machine,
+ * serializing one of the jobs below can take longer than noticing the fault.
+ */
+const PATIENT = { routing: { slowAfter: 4000 } };
+
+/**
  * Sends jobs that are too large for a socket's buffers, until one is stuck on the faulty broker.
  * Resolves once its sender has heard so.
  */
@@ -147,6 +153,7 @@ exports["outages: a dropped broker's unconfirmed job arrives once when it return
         await frozen.announce();
         await world.expectEqual('the job arrives', () => world.lost, 0);
     },
+    { manager: PATIENT },
 );
 
 exports["outages: a replaced writer's unconfirmed job arrives once when its link recovers"] =
@@ -166,7 +173,7 @@ exports["outages: a replaced writer's unconfirmed job arrives once when its link
             recover();
             await world.expectEqual('the job arrives', () => world.lost, 0);
         },
-        { brokers: 1 },
+        { brokers: 1, manager: PATIENT },
     );
 
 // The limits that still apply. The brokers stay frozen until each one has been seen.

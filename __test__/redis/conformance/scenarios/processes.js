@@ -146,6 +146,8 @@ exports['two workers share slow messages evenly, even right after many fast ones
             ...times(5000, () => packet({})),
             ...times(40, () => packet({ ...world.message(), isSlow: true })),
         );
+        // Each one takes a round trip, which is several milliseconds on a busy machine.
+        await world.expectAtMost('the fast ones are read', () => length([broker]), 40, 60_000);
         await world.expect('all messages are handled', () => world.lost === 0);
         world.checkAtLeast(`each worker gets a fair share: ${counts}`, Math.min(...counts), 14);
     },
