@@ -141,7 +141,8 @@ for (const flushes of [false, true]) {
 
 exports['jobs: a producer that floods full brokers gets an error, but loses no accepted jobs'] =
     scenario(async world => {
-        const queue = await world.queue();
+        // Sending or reading this many jobs one at a time takes minutes on a busy machine.
+        const queue = await world.queue({ readBatchSize: 100 });
         let error;
         const send = job =>
             queue.send('Work', job).catch(reason => {
@@ -150,7 +151,6 @@ exports['jobs: a producer that floods full brokers gets an error, but loses no a
             });
 
         await setMaxMemory(world, 1);
-        // One send at a time takes so many round trips that a busy machine runs out of time.
         while (!error && world.sent < 500_000) {
             await Promise.all(times(100, () => send(world.message())));
         }
