@@ -97,7 +97,14 @@ exports['lagging subscribers: one on a slow link leaves the spares until it has 
             const publish = await startPublisher(world, 18_000);
 
             world.checkEqual('it starts with every spare', await spares(world), 3);
-            world.traffic(() => publish('News'));
+            const startedAt = performance.now();
+
+            // Makes up for late timers, since the link only fills at the full 100 events a second.
+            world.traffic(() => {
+                const due = Math.floor((performance.now() - startedAt) / 10);
+
+                times(due - world.sent, () => publish('News'));
+            });
             await world.expectEqual('it leaves the spares', () => spares(world), 0, 20_000);
             sharedDownlink.rate = Infinity;
             await world.expectEqual('it returns to them', () => spares(world), 3, 30_000);
