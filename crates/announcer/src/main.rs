@@ -18,6 +18,8 @@ use std::error::Error;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use tokio::task::spawn_blocking;
+
 use crate::cli::Cli;
 use crate::settings::Settings;
 use crate::signals::Signals;
@@ -35,25 +37,24 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: Cli, config_summary: &str) -> Result<ExitCode, Box<dyn Error>> {
-    let settings = Settings::try_from(cli.command)?;
-    if cli.print_config {
-        io::stdout().write_all(config_summary.as_bytes())?;
-        return Ok(ExitCode::SUCCESS);
-    }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let result = runtime.block_on(async {
-        let signals = Signals::new()?;
+        let mut signals = Signals::new()?;
+        // A password pipe can block for good, and a container's PID 1 only gets signals it handles.
+        let settings = tokio::select! {
+            settings = spawn_blocking(|| Settings::try_from(cli.command)) => settings??,
+            () = signals.received() => return Err("stopped by a signal while reading its files".into()),
+        };
         match settings {
-            Settings::Drain(options) => Ok(drain::run(*options, signals).await),
-            Settings::Sidecar(options) => {
-                sidecar::run(*options, signals).await?;
-                Ok(ExitCode::SUCCESS)
-            }
+            _ if cli.print_config => io::stdout().write_all(config_summary.as_bytes())?,
+            Settings::Drain(options) => return Ok(drain::run(*options, signals).await),
+            Settings::Sidecar(options) => sidecar::run(*options, signals).await?,
         }
+        Ok(ExitCode::SUCCESS)
     });
-    // Dropping the runtime would block on any pending DNS lookup.
+    // Dropping the runtime would block on that pipe, or on any pending DNS lookup.
     runtime.shutdown_background();
     result
 }

@@ -1,11 +1,15 @@
 'use strict';
 
 const { execFileSync } = require('node:child_process');
-const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { open } = require('node:fs/promises');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
+const { modulePath } = require('../../../support/broker.js');
+const { LoggedProcess } = require('../../../support/logged-process.js');
 const { freePort } = require('../../../support/ports.js');
+const { noNamespaces, skipIf } = require('../../../support/skip-if.js');
 const { makeCertificates } = require('../../../support/kubernetes/certificates.js');
 const { sleep, waitFor } = require('../../../../harness/wait.js');
 const { createFixture } = require('./fixture.js');
@@ -78,6 +82,28 @@ describe("a sidecar's connection to Redis", () => {
         sidecar.signal('SIGTERM');
         expect(await sidecar.exited).toMatchObject({ code: 0 });
     });
+
+    skipIf(noNamespaces('PID'), it).each(['unicast --to 127.0.0.1', 'drain'])(
+        '`%s` stops on SIGTERM while it waits for a password, even as PID 1',
+        async command => {
+            const fifo = join(directory, command);
+            const args = [...command.split(' '), '--password-file', fifo];
+
+            execFileSync('mkfifo', [fifo]);
+            const parent = fixture.keep(
+                new LoggedProcess([modulePath('imq-announcer'), ...args], {
+                    within: ['unshare', '--pid', '--kill-child'],
+                }),
+            );
+            // This resolves once the other end is open.
+            const writer = await open(fifo, 'w');
+            const child = readFileSync(`/proc/${parent.pid}/task/${parent.pid}/children`, 'utf8');
+
+            process.kill(parseInt(child), 'SIGTERM');
+            await parent.logged('stopped by a signal').finally(() => writer.close());
+            expect(await parent.exited).toMatchObject({ code: 2 });
+        },
+    );
 
     it.each([
         ['CRLF', 'secret word\r\n'],
