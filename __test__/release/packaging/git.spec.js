@@ -49,6 +49,10 @@ it('the documented command builds the addon in an empty project, which then make
 
     await project.run('sh', '-c', 'mkdir target && cp -a "$@" target', 'sh', ...built);
     project.env.CARGO_TARGET_DIR = join(project.directory, 'target');
+    // That build has already optimized these crates, which takes most of the time.
+    project.write('unoptimized', '#!/bin/sh\nexec "$@" -C opt-level=0\n');
+    await project.run('chmod', '+x', 'unoptimized');
+    project.env.RUSTC_WORKSPACE_WRAPPER = join(project.directory, 'unoptimized');
     project.env.NODE_ENV = 'production';
     await project.run('sh', '-c', install);
 
