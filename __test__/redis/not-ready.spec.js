@@ -2,20 +2,29 @@
 
 // The causes that ready() gives for mistakes in a setup.
 
+const { randomBytes } = require('node:crypto');
 const { createSocket } = require('node:dgram');
 const { once } = require('node:events');
+const { mkdtempDisposableSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
 
 const { Calculator } = require('../../examples/calculator.js');
 const { silentLogger: logger } = require('../../harness/helpers.js');
 const { waitFor } = require('../../harness/wait.js');
-const { RustUDPClusterManager } = require('../../index.js');
+const { Announcer, RustUDPClusterManager } = require('../../index.js');
 const { startFleet } = require('../../lib/testing/index.js');
 const { Sender, datagram, freePort } = require('../support/udp.js');
 
 const UNTRUSTED = /public address or name, and they are unsigned/;
+const UNSIGNED = /no valid signature/;
+const folder = mkdtempDisposableSync(join(tmpdir(), 'imqueue-not-ready-'));
+const keyFile = join(folder.path, 'keys');
 
 let resources;
 
+beforeAll(() => writeFileSync(keyFile, randomBytes(32).toString('hex'), { mode: 0o600 }));
+afterAll(() => folder.remove());
 beforeEach(() => (resources = new AsyncDisposableStack()));
 afterEach(() => resources.disposeAsync());
 
@@ -43,6 +52,19 @@ it.each([
     ["a pod's short name", { host: 'redis-0.redis' }, {}, UNTRUSTED],
     ['only a `down`', { type: 'down' }, {}, /are draining or stopping/],
     ['another name', { name: 'theirs' }, { name: 'ours' }, /The name or maxBrokers option/],
+    ['no signature', {}, { keyFile }, UNSIGNED],
+    [
+        'no signature and a public address',
+        { host: '203.0.113.5' },
+        { keyFile, signatures: 'warn' },
+        UNSIGNED,
+    ],
+    [
+        'another name, if it needs no signature',
+        { name: 'theirs' },
+        { keyFile, name: 'ours', signatures: 'warn' },
+        /The name or maxBrokers option/,
+    ],
 ])('ready() says why it ignores a broker with %s', async (_, broker, options, cause) => {
     const { manager, sender } = await listen(options);
 
@@ -77,6 +99,43 @@ it.each(['listed', 'announced'])(
         expect(await reasonOf(manager)).toMatch(UNTRUSTED);
     },
 );
+
+it("ready() doesn't blame heartbeats that were only ignored before the last broker left", async () => {
+    const dead = { host: '127.0.0.1', id: 'dead', port: await freePort() };
+    const { manager, sender } = await listen();
+
+    await startService(manager);
+    await sender.up({ ...dead, host: 'redis-0.redis' });
+    await waitFor(async () => UNTRUSTED.test(await reasonOf(manager)));
+    await sender.up(dead);
+    await waitFor(() => manager.servers.length === 1);
+    await sender.down(dead);
+    await waitFor(() => manager.servers.length === 0);
+
+    expect(await reasonOf(manager)).not.toMatch(/heartbeat/i);
+});
+
+it('ready() names the unsigned heartbeats that follow a signed broker', async () => {
+    const { manager, sender } = await listen({ keyFile });
+    const announcer = new Announcer({
+        destinations: [`127.0.0.1:${sender.port}`],
+        host: '127.0.0.1',
+        keyFile,
+        logger,
+        port: await freePort(),
+    });
+
+    await startService(manager);
+    await announcer.start();
+    await waitFor(() => manager.servers.length === 1);
+    await announcer.stop();
+    await waitFor(() => manager.servers.length === 0);
+    expect(await reasonOf(manager)).not.toMatch(/heartbeat/i);
+    await sender.up({ id: 'unsigned' });
+    await waitFor(() => manager.stats().discovery.unauthenticated.unsigned > 0);
+
+    expect(await reasonOf(manager)).toMatch(UNSIGNED);
+});
 
 it('ready() says that another program holds the UDP port', async () => {
     const holder = resources.use(createSocket('udp4').bind(0));

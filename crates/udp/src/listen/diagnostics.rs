@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use imqueue_common::Level;
-use imqueue_membership::{Event, Fleet, FleetCounters, RemovalReason, Server, join_host_port};
+use imqueue_membership::{Event, Fleet, RemovalReason, Server, join_host_port};
 
 use crate::log::sender;
 use crate::{LogCode, LogRecord};
@@ -168,7 +168,7 @@ impl Diagnostics {
             return None;
         }
         let record = match (self.reported(), fleet.servers().next()) {
-            (Reported::Nothing, None) => no_brokers_found(port, stats, fleet.counters()),
+            (Reported::Nothing, None) => no_brokers_found(port, stats),
             (Reported::Found, None) => {
                 let (server, reason) = self.last_removed.as_ref()?;
                 let why = match reason {
@@ -200,8 +200,8 @@ fn describe(server: &Server) -> String {
 }
 
 /// Builds the `noBrokersFound` warning, including the most likely cause.
-fn no_brokers_found(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> LogRecord {
-    let cause = causes::of_no_brokers(stats.datagrams, fleet);
+fn no_brokers_found(port: u16, stats: &ListenerStats) -> LogRecord {
+    let cause = causes::of_no_brokers(stats);
     let text = format!(
         "no broker found on UDP port {port} within {DISCOVERY_TIMEOUT:?}. {cause} To find out more, run: npx \
          --no imqueue-udp-cluster doctor"
@@ -306,23 +306,22 @@ mod tests {
 
     #[test]
     fn no_brokers_warning_suggests_the_likely_cause() {
-        let text = |datagrams, rejected, ignored, unauthenticated| {
-            let stats = ListenerStats {
+        let text = |datagrams, rejected, ignored, distrust| {
+            let mut stats = ListenerStats {
                 datagrams,
+                distrust,
                 ..ListenerStats::default()
             };
-            let mut fleet = FleetCounters::default();
-            fleet.rejected[0] = rejected;
-            fleet.ignored[0] = ignored;
-            fleet.unauthenticated[0] = unauthenticated;
-            no_brokers_found(63_000, &stats, &fleet).to_string()
+            stats.fleet.rejected[0] = rejected;
+            stats.fleet.ignored[0] = ignored;
+            no_brokers_found(63_000, &stats).to_string()
         };
-        assert!(text(0, 0, 0, 0).contains("firewall"));
-        assert!(text(0, 0, 0, 0).contains("loopback"));
-        assert!(text(3, 3, 0, 0).contains("stats().discovery.rejected"));
-        assert!(text(3, 1, 0, 0).contains("outside the network"));
-        assert!(text(3, 1, 2, 0).contains("stats().discovery.ignored"));
-        assert!(text(3, 1, 0, 2).contains("stats().discovery.unauthenticated"));
+        assert!(text(0, 0, 0, None).contains("firewall"));
+        assert!(text(0, 0, 0, None).contains("loopback"));
+        assert!(text(3, 3, 0, None).contains("stats().discovery.rejected"));
+        assert!(text(3, 1, 0, None).contains("outside the network"));
+        assert!(text(3, 1, 2, None).contains("stats().discovery.ignored"));
+        assert!(text(3, 1, 2, Some("No signature.")).contains("No signature."));
     }
 
     #[test]

@@ -98,15 +98,13 @@ impl Listener {
     /// If one ever was, or the caller also `has_list`, heartbeats may not be the problem, so this
     /// only reports those that weren't trusted.
     pub fn why_no_brokers(&self, has_list: bool) -> Option<&'static str> {
-        let ListenerStats {
-            datagrams, fleet, ..
-        } = self.stats();
-        if has_list || fleet.added > 0 {
-            causes::of_distrust(&fleet)
+        let stats = self.stats();
+        if has_list || stats.fleet.added > 0 {
+            stats.distrust
         } else if self.local_addr().is_none() {
             Some(causes::NOT_LISTENING)
         } else {
-            Some(causes::of_no_brokers(datagrams, &fleet))
+            Some(causes::of_no_brokers(&stats))
         }
     }
 }

@@ -27,6 +27,8 @@ pub struct ListenerStats {
     pub fleet: FleetCounters,
     /// The source of the last malformed datagram.
     pub rejected_from: Option<SocketAddr>,
+    /// Why heartbeats have been distrusted since one was last accepted, if any have.
+    pub(super) distrust: Option<&'static str>,
 }
 
 /// State shared between a listener and its port's task.

@@ -15,6 +15,7 @@ use crate::key_file::KeyFile;
 use crate::log::sender;
 use crate::{LogCode, LogRecord};
 
+use super::causes;
 use super::diagnostics::Diagnostics;
 use super::options::ListenerOptions;
 use super::original::Original;
@@ -33,6 +34,8 @@ pub(super) struct Tracker {
     subscribers: Vec<Arc<Subscriber>>,
     /// The source of the last malformed datagram.
     rejected_from: Option<SocketAddr>,
+    /// See [`ListenerStats::distrust`].
+    distrust: Option<&'static str>,
     key_file: Option<KeyFile>,
     /// Throttles warnings that any sender can trigger, before we spend time formatting them.
     throttle: Throttle<&'static str>,
@@ -54,6 +57,7 @@ impl Tracker {
             network: (!is_any_network).then(|| Network::new(address)),
             subscribers: Vec::new(),
             rejected_from: None,
+            distrust: None,
             throttle: Throttle::new(),
         }
     }
@@ -176,6 +180,10 @@ impl Tracker {
             }
             Outcome::Repeated | Outcome::Ignored(_) | Outcome::Unauthenticated => {}
         }
+        self.distrust = match outcome {
+            Outcome::Changed | Outcome::Refreshed | Outcome::Repeated => None,
+            _ => causes::of_distrust(outcome, self.fleet.auth_error()).or(self.distrust),
+        };
         if let Some(auth_error) = self.fleet.auth_error() {
             self.warn_about_auth_error(datagram, auth_error, outcome);
         }
@@ -339,14 +347,15 @@ impl Tracker {
 
     fn check(&mut self, now: Instant, status: &PortStatus) -> Option<LogRecord> {
         let port = status.address.map_or(0, |address| address.port());
-        self.diagnostics
-            .check(now, &self.fleet, port, &status.stats)
+        let stats = self.status(status).stats;
+        self.diagnostics.check(now, &self.fleet, port, &stats)
     }
 
     fn status(&self, port: &PortStatus) -> PortStatus {
         let stats = ListenerStats {
             fleet: *self.fleet.counters(),
             rejected_from: self.rejected_from,
+            distrust: self.distrust,
             ..port.stats
         };
         PortStatus { stats, ..*port }
