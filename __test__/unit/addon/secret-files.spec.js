@@ -76,6 +76,14 @@ describe('a key file', () => {
         );
     });
 
+    it("can't have a title's underline, which brokers would sign with", () => {
+        writeFileSync(path, `# Production fleet keys\n${'='.repeat(23)}\n${KEY}\n`);
+
+        expect(() => new RustUDPClusterManager({ keyFile: path })).toThrow(
+            /the key file: line 2 has no letters or digits/,
+        );
+    });
+
     it("names an ambiguous line at startup, but doesn't show it", () => {
         writeFileSync(path, `${COMMENT}\n"${KEY}"\n`);
 

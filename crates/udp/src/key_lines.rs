@@ -60,10 +60,12 @@ fn ambiguity(line: &str) -> Option<&'static str> {
     let is_list = line.contains([',', ';'])
         && (words().all(|word| is_generated(word, 16))
             || words().any(|word| is_generated(word, 32)));
-    // Otherwise, a title would be a trusted key that anyone can guess.
+    // Otherwise, a title or its underline would be a trusted key that anyone can guess.
     let has_space = line.contains(char::is_whitespace);
+    let is_divider = !line.contains(char::is_alphanumeric);
     secret_ambiguity(line)
         .or(is_assignment.then_some("has a name before its key. Remove the name"))
+        .or(is_divider.then_some("has no letters or digits, like a divider. Start it with #"))
         .or(has_space.then_some(
             "has a space, which a key can't contain. Put each key on its own line, and start any \
              other line with #",
@@ -177,6 +179,17 @@ mod tests {
             for in_use in [&[][..], &[KEY]] {
                 let (keys, problem) = read(&format!("{title}\n$"), in_use);
                 assert!(keys == [KEY] && problem.contains("a space"), "{title}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_divider_is_never_a_key() {
+        for pattern in ["=", "*", "_", "~", "─", "=-", "* "] {
+            let divider = pattern.repeat(20);
+            for in_use in [&[][..], &[KEY]] {
+                let (keys, problem) = read(&format!("{divider}\n$"), in_use);
+                assert!(keys == [KEY] && problem.contains("divider"), "{divider}");
             }
         }
     }
