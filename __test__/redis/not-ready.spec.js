@@ -14,7 +14,7 @@ const { silentLogger: logger } = require('../../harness/helpers.js');
 const { waitFor } = require('../../harness/wait.js');
 const { Announcer, RustUDPClusterManager } = require('../../index.js');
 const { startFleet } = require('../../lib/testing/index.js');
-const { Sender, datagram, freePort } = require('../support/udp.js');
+const { Receiver, Sender, datagram, freePort } = require('../support/udp.js');
 
 const UNTRUSTED = /public address or name, and they are unsigned/;
 const UNSIGNED = /no valid signature/;
@@ -135,6 +135,28 @@ it('ready() names the unsigned heartbeats that follow a signed broker', async ()
     await waitFor(() => manager.stats().discovery.unauthenticated.unsigned > 0);
 
     expect(await reasonOf(manager)).toMatch(UNSIGNED);
+});
+
+it("ready() doesn't blame the key for a signed heartbeat that arrives after its `down`", async () => {
+    const { manager, sender } = await listen({ keyFile });
+    const receiver = resources.adopt(await new Receiver().bind(), own => own.close());
+    const announcer = new Announcer({
+        destinations: [`127.0.0.1:${sender.port}`, `127.0.0.1:${receiver.port}`],
+        host: '127.0.0.1',
+        keyFile,
+        logger,
+        port: await freePort(),
+    });
+
+    await startService(manager);
+    await announcer.start();
+    await waitFor(() => manager.servers.length === 1);
+    await announcer.stop();
+    await waitFor(() => manager.servers.length === 0);
+    await sender.send((await receiver.received(1))[0]);
+    await waitFor(() => manager.stats().discovery.unauthenticated.replay > 0);
+
+    expect(await reasonOf(manager)).not.toMatch(UNSIGNED);
 });
 
 it('ready() says that another program holds the UDP port', async () => {
