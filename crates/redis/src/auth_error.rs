@@ -1,5 +1,7 @@
 //! Turns Redis's error for `AUTH` into one that's safe and useful to log.
 
+use icu_properties::props::{BinaryProperty, DefaultIgnorableCodePoint};
+
 use crate::RedisErrorKind;
 
 /// Removes the password from an `AUTH` error, and points out a hidden character in the credentials.
@@ -43,7 +45,8 @@ fn has_hidden_character(value: &str) -> bool {
     let is_hidden = |char: char| {
         char.is_control()
             || (char.is_whitespace() && char != ' ')
-            || matches!(char, '\u{200b}'..='\u{200f}' | '\u{feff}' | '\u{fffd}')
+            || DefaultIgnorableCodePoint::for_char(char)
+            || char == char::REPLACEMENT_CHARACTER
     };
     value.contains(is_hidden) || value.trim() != value
 }

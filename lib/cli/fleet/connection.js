@@ -30,7 +30,7 @@ const NEEDS_HASH_TAG = 'is in cluster mode, so the prefix must be a hash tag, su
 const UNKNOWN_COMMAND = /(unknown|unsupported) (sub|Redis )?command/i;
 
 /** __test__/support/fixtures/hidden-characters.json keeps this in sync with the Rust code. */
-const HIDDEN_CHARACTER = /[\p{Cc}\u200b-\u200f\ufffd]|[^\S ]|^ | $/u;
+const HIDDEN_CHARACTER = /[\p{Cc}\p{Default_Ignorable_Code_Point}\ufffd]|[^\S ]|^ | $/u;
 
 /** Before Redis 7, errors from commands inside a script have this prefix. */
 const SCRIPT_ERROR_PREFIX = /^ERR Error running script \(.*?\): (@user_script: ?\d+: )+-?/;
