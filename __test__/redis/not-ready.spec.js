@@ -14,16 +14,18 @@ const { silentLogger: logger } = require('../../harness/helpers.js');
 const { waitFor } = require('../../harness/wait.js');
 const { Announcer, RustUDPClusterManager } = require('../../index.js');
 const { startFleet } = require('../../lib/testing/index.js');
+const { sign } = require('../support/signature.js');
 const { Receiver, Sender, datagram, freePort } = require('../support/udp.js');
 
 const UNTRUSTED = /public address or name, and they are unsigned/;
 const UNSIGNED = /no valid signature/;
+const KEY = randomBytes(32).toString('hex');
 const folder = mkdtempDisposableSync(join(tmpdir(), 'imqueue-not-ready-'));
 const keyFile = join(folder.path, 'keys');
 
 let resources;
 
-beforeAll(() => writeFileSync(keyFile, randomBytes(32).toString('hex'), { mode: 0o600 }));
+beforeAll(() => writeFileSync(keyFile, KEY, { mode: 0o600 }));
 afterAll(() => folder.remove());
 beforeEach(() => (resources = new AsyncDisposableStack()));
 afterEach(() => resources.disposeAsync());
@@ -135,6 +137,20 @@ it('ready() names the unsigned heartbeats that follow a signed broker', async ()
     await waitFor(() => manager.stats().discovery.unauthenticated.unsigned > 0);
 
     expect(await reasonOf(manager)).toMatch(UNSIGNED);
+});
+
+it.each([
+    ['behind', -3_600_000],
+    ['ahead', 3_600_000],
+])('ready() blames the clock rather than the key if a broker is an hour %s', async (_, skew) => {
+    const { manager, sender } = await listen({ keyFile });
+
+    await startService(manager);
+    await sender.send(sign(datagram({ transport: 'plain' }), KEY, Date.now() + skew));
+    await waitFor(() => manager.stats().discovery.unauthenticated.clockSkew > 0);
+
+    expect(await reasonOf(manager)).toMatch(/clock is too far/);
+    expect(await reasonOf(manager)).not.toMatch(UNSIGNED);
 });
 
 it("ready() doesn't blame the key for a signed heartbeat that arrives after its `down`", async () => {

@@ -35,6 +35,13 @@ pub(super) fn of_distrust(outcome: Outcome, error: Option<AuthError>) -> Option<
     match (outcome, error) {
         // A healthy broker's `up` can also arrive after its `down`.
         (_, Some(AuthError::Replay)) => None,
+        (
+            Outcome::Unauthenticated | Outcome::Ignored(IgnoreReason::Untrusted),
+            Some(AuthError::ClockSkew { .. }),
+        ) => Some(
+            "Heartbeats were ignored because their sender's clock is too far from this host's. \
+             Synchronize the clocks, and see the clockSkew warning.",
+        ),
         (Outcome::Unauthenticated | Outcome::Ignored(IgnoreReason::Untrusted), Some(_)) => Some(
             "Heartbeats were ignored because they have no valid signature. Check that the brokers \
              sign with a key from your key file, and see stats().discovery.unauthenticated.",
