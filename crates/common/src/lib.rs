@@ -16,5 +16,7 @@ mod thread;
 pub use clock::unix_millis;
 pub use keys::{DRAINED_KEY, LEAVING_KEY};
 pub use level::Level;
-pub use secret_file::{open_regular_file, secret_ambiguity, secret_lines, trim_blanks};
+pub use secret_file::{
+    is_invisible, open_regular_file, secret_ambiguity, secret_lines, trim_blanks,
+};
 pub use thread::{Waker, catch_panic, lookup_host, panic_text, spawn_without_signals};

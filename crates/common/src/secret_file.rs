@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use icu_properties::props::{BinaryProperty, DefaultIgnorableCodePoint};
+
 const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
 
 /// Opens a file that will be read again later, to pick up changes.
@@ -31,6 +33,11 @@ pub fn trim_blanks(text: &str) -> &str {
     text.trim_matches(|char: char| {
         char.is_whitespace() || matches!(char, '\u{200b}'..='\u{200f}' | '\u{feff}')
     })
+}
+
+/// Whether a character takes up no room on the screen, like a soft hyphen or a direction mark.
+pub fn is_invisible(char: char) -> bool {
+    DefaultIgnorableCodePoint::for_char(char)
 }
 
 /// Says why a trimmed line may not be the secret that its author meant, in words that follow

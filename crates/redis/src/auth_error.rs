@@ -1,6 +1,6 @@
 //! Turns Redis's error for `AUTH` into one that's safe and useful to log.
 
-use icu_properties::props::{BinaryProperty, DefaultIgnorableCodePoint};
+use imqueue_common::is_invisible;
 
 use crate::RedisErrorKind;
 
@@ -45,7 +45,7 @@ fn has_hidden_character(value: &str) -> bool {
     let is_hidden = |char: char| {
         char.is_control()
             || (char.is_whitespace() && char != ' ')
-            || DefaultIgnorableCodePoint::for_char(char)
+            || is_invisible(char)
             || char == char::REPLACEMENT_CHARACTER
     };
     value.contains(is_hidden) || value.trim() != value

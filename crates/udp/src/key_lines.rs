@@ -1,6 +1,6 @@
 //! Finds the keys in a key file, and the lines that are probably not the keys that were meant.
 
-use imqueue_common::{secret_ambiguity, secret_lines};
+use imqueue_common::{is_invisible, secret_ambiguity, secret_lines};
 use imqueue_membership::{KeyError, Keys};
 
 /// Returns a file's valid keys, and a description of its first invalid or ambiguous line.
@@ -63,7 +63,10 @@ fn ambiguity(line: &str) -> Option<&'static str> {
     // Otherwise, a title or its underline would be a trusted key that anyone can guess.
     let has_space = line.contains(char::is_whitespace);
     let is_divider = !line.contains(char::is_alphanumeric);
+    let has_invisible = line.contains(is_invisible);
     secret_ambiguity(line)
+        .or(has_invisible
+            .then_some("has a hidden character, which may come from pasting. Remove it"))
         .or(is_assignment.then_some("has a name before its key. Remove the name"))
         .or(is_divider.then_some("has no letters or digits, like a divider. Start it with #"))
         .or(has_space.then_some(
@@ -154,6 +157,9 @@ mod tests {
             ("$ // old", "a space"),
             ("- $", "a space"),
             ("$\tproduction", "a space"),
+            ("$\u{2060}", "a hidden character"),
+            ("$\u{ad}", "a hidden character"),
+            ("\u{202a}$\u{202c}", "a hidden character"),
             ("\0$", "not text"),
             ("ï»¿$", "not text"),
         ] {
