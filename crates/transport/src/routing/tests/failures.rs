@@ -27,6 +27,25 @@ fn closed_writer_retries_only_the_writes_that_never_left() {
 }
 
 #[test]
+fn write_that_never_left_waits_as_long_as_a_new_message() {
+    for is_dropped in [false, true] {
+        for (call_timeout, limit) in [(Some(1000), 1000), (None, 30_000)] {
+            let mut world = World::new(1, None);
+            world.run(2000);
+            world.call(call_timeout);
+            world.disconnect(0, 0, 1);
+            if is_dropped {
+                world.transition(0, StateInput::Dead);
+            }
+            world.run(limit - 100);
+            assert_eq!(failures(&world), [], "{is_dropped}, {limit}");
+            world.run(300);
+            assert_eq!(failures(&world), [Failure::NoBroker]);
+        }
+    }
+}
+
+#[test]
 fn late_rejection_retries_a_timed_out_message_only_if_its_sender_was_not_told() {
     for is_fire_and_forget in [false, true] {
         let mut world = World::new(2, None);
