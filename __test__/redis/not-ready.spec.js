@@ -45,6 +45,22 @@ async function listen(options) {
     return { manager, sender: resources.adopt(new Sender(port), own => own.close()) };
 }
 
+/** Announces a signed broker to these UDP ports, and waits until the manager has seen it leave. */
+async function joinAndLeave(manager, ports) {
+    const announcer = new Announcer({
+        destinations: ports.map(port => `127.0.0.1:${port}`),
+        host: '127.0.0.1',
+        keyFile,
+        logger,
+        port: await freePort(),
+    });
+
+    await announcer.start();
+    await waitFor(() => manager.servers.length === 1);
+    await announcer.stop();
+    await waitFor(() => manager.servers.length === 0);
+}
+
 const reasonOf = manager =>
     manager.ready({ signal: AbortSignal.abort() }).catch(error => error.message);
 
@@ -119,19 +135,9 @@ it("ready() doesn't blame heartbeats that were only ignored before the last brok
 
 it('ready() names the unsigned heartbeats that follow a signed broker', async () => {
     const { manager, sender } = await listen({ keyFile });
-    const announcer = new Announcer({
-        destinations: [`127.0.0.1:${sender.port}`],
-        host: '127.0.0.1',
-        keyFile,
-        logger,
-        port: await freePort(),
-    });
 
     await startService(manager);
-    await announcer.start();
-    await waitFor(() => manager.servers.length === 1);
-    await announcer.stop();
-    await waitFor(() => manager.servers.length === 0);
+    await joinAndLeave(manager, [sender.port]);
     expect(await reasonOf(manager)).not.toMatch(/heartbeat/i);
     await sender.up({ id: 'unsigned' });
     await waitFor(() => manager.stats().discovery.unauthenticated.unsigned > 0);
@@ -156,19 +162,9 @@ it.each([
 it("ready() doesn't blame the key for a signed heartbeat that arrives after its `down`", async () => {
     const { manager, sender } = await listen({ keyFile });
     const receiver = resources.adopt(await new Receiver().bind(), own => own.close());
-    const announcer = new Announcer({
-        destinations: [`127.0.0.1:${sender.port}`, `127.0.0.1:${receiver.port}`],
-        host: '127.0.0.1',
-        keyFile,
-        logger,
-        port: await freePort(),
-    });
 
     await startService(manager);
-    await announcer.start();
-    await waitFor(() => manager.servers.length === 1);
-    await announcer.stop();
-    await waitFor(() => manager.servers.length === 0);
+    await joinAndLeave(manager, [sender.port, receiver.port]);
     await sender.send((await receiver.received(1))[0]);
     await waitFor(() => manager.stats().discovery.unauthenticated.replay > 0);
 
