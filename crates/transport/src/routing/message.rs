@@ -180,7 +180,7 @@ pub(crate) struct Delay {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Batch {
     pub(super) messages: Vec<Rc<Message>>,
-    /// When the batch was created, or last rejected or lost.
+    /// When the batch was created, or last rejected, lost or returned unsent.
     pub(super) since: Time,
     /// How many times in a row the batch was lost. Only `atLeastOnce` survives a loss.
     pub(super) losses: u32,
