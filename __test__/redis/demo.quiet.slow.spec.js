@@ -1,8 +1,11 @@
 'use strict';
 
+// This needs an idle machine. If the service falls behind the demo's 500 calls per second, the
+// brokers that stop take a backlog with them.
+
 const { runNode, runScript } = require('../support/run-node.js');
 
-/** The demo takes about 50 seconds, or twice that while other tests use the CPU. */
+/** The demo takes about 50 seconds. */
 const timeout = 180_000;
 jest.setTimeout(timeout);
 
